@@ -6,6 +6,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
+from roamcast.mss_station.cli.overview import top_parser
 from roamcast.mss_station.system.supported import POSIX_NEEDED, is_posix
 from roamcast.transport.extras import how_to_install
 from roamcast.transport.signal_handlers import restoring_handlers
@@ -34,4 +35,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         needs_backend = BACKEND_COMMANDS.intersection(arguments[:1]) or (error.name or "").startswith(BACKEND_MODULES)
         extra = "backend" if needs_backend else "station"
         print(f"mss-station: a dependency is missing ({error}); {how_to_install(extra)}", file=sys.stderr)
+        if arguments and arguments[0] in ("-h", "--help", "--version"):
+            top_parser().parse_args(arguments[:1])  # prints the answer, and exits
         return COULD_NOT_RUN

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.cli.run import add_log_options, http_argument
 from roamcast.mss_station.errors import UsageError
@@ -19,7 +20,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "api",
         api,
-        "Serve the administration of hosts, host groups, topics and settings over HTTP.",
+        SUMMARIES["api"],
         "Run it beside each station, as the station's user. It needs the `backend` extra. It answers /healthz, /readyz "
         "and /openapi.json without a token, logs every change to standard error, and runs until SIGTERM or SIGINT.",
         example="/var/lib/s1 --listen 127.0.0.1:8081 --token-file /etc/roamcast/tokens",

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from roamcast.mss_station.cli.output import Result
+from roamcast.mss_station.cli.overview import HELP_WIDTH
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.markers import STATION_FILE
 
@@ -17,7 +18,6 @@ Commands = Any
 
 Action = Callable[[argparse.Namespace], str | int | Result]
 
-HELP_WIDTH: Final = 78
 ANY_STATION: Final = "Directory of the station, which may be running or stopped."
 RUNNING_STATION: Final = "Directory of a running station."
 KEY_OPTION: Final = "--public-key"

@@ -11,6 +11,7 @@ from typing import Final
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.setup.backup import write_backup
 from roamcast.mss_station.setup.recovery import Recovery, recover
@@ -43,7 +44,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "backup",
         backup,
-        "Write a backup of a station to one file.",
+        SUMMARIES["backup"],
         "The file contains the store, station.toml and the secret keys, but not the delivery log. Only its owner can "
         "read it. It replaces an earlier backup of the same name once it is complete.",
         example="/var/lib/s1 /var/backups/s1.backup",
@@ -54,7 +55,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "restore",
         restore,
-        "Replace a lost or damaged station, from its backup.",
+        SUMMARIES["restore"],
         NEW_STATION,
         example="/var/backups/s1.backup /var/lib/s1",
         directory=None,
@@ -72,7 +73,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "recover",
         recover_directory,
-        "Replace a station whose directory is an old copy, or finish an interrupted restore.",
+        SUMMARIES["recover"],
         NEW_STATION,
         example="/var/lib/s1",
         directory="Directory of the stopped station.",

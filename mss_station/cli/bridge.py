@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.cli.run import add_log_options, http_argument
 from roamcast.mss_station.errors import UsageError
@@ -32,7 +33,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "bridge",
         bridge,
-        "Keep a host's state, inbox and outbox in PostgreSQL, for a backend in any language.",
+        SUMMARIES["bridge"],
         "Run two or more with the same arguments: one is active, and the others stand by. A bridge creates its "
         "schema, waits for the database and the stations, logs to standard error, and runs until SIGTERM or SIGINT. "
         "It needs the `backend` extra.",

@@ -10,19 +10,18 @@ from __future__ import annotations
 
 import argparse
 import sys
-import textwrap
 from collections.abc import Iterable, Sequence
 from importlib import import_module
 from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli import output
-from roamcast.mss_station.cli.arguments import HELP_WIDTH, join_key_option
+from roamcast.mss_station.cli.arguments import join_key_option
 from roamcast.mss_station.cli.output import ExitCode, Result
+from roamcast.mss_station.cli.overview import top_parser
 from roamcast.mss_station.errors import UsageError
-from roamcast.transport.command_errors import RedactingParser, redact
+from roamcast.transport.command_errors import redact
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.version import package_version
 
 MODULES: Final = {
     "dev": ("dev",),
@@ -46,19 +45,6 @@ MODULES: Final = {
 }
 """The commands that each module of this package adds."""
 DIRECTORY_MAY_BE_MISSING: Final = ("init", "join", "api", "up", "dev", "restore")
-HEADINGS: Final = {
-    "develop": ("dev",),
-    "set up": ("init", "invite", "join", "plan"),
-    "run": ("run", "up", "relay", "api", "bridge"),
-    "inspect": ("status", "health", "doctor", "logs"),
-    "administer": ("hosts", "host-groups", "topics", "config", "stations", "keys", "mail"),
-    "repair": ("backup", "restore", "recover", "compact"),
-}
-"""The commands that `--help` lists. It omits the earlier spellings `groups`, `message` and `messages`."""
-EXIT_CODES: Final = (
-    "Exit codes: 0 success; 1 `logs verify`, `health` or `doctor` found a problem; 2 usage error; 3 the command "
-    "failed, or `status` or `health` found the station stopped; 4 the outcome of `mail send` is unknown."
-)
 
 
 def execute(arguments: Sequence[str]) -> int:
@@ -87,35 +73,18 @@ def execute(arguments: Sequence[str]) -> int:
 
 def parser(modules: Iterable[str] = MODULES) -> argparse.ArgumentParser:
     """Import `modules`, and return the parser of their subcommands."""
-    top = RedactingParser(
-        prog="mss-station",
-        description="Create, run and administer a Roamcast station.",
-        usage="%(prog)s [-h] [--version] COMMAND ...",
-        epilog=textwrap.fill(EXIT_CODES, HELP_WIDTH),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    version = f"mss-station {package_version()}"
-    top.add_argument("--version", action="version", version=version, help="Print the version.")
+    top = top_parser()
     commands = top.add_subparsers(prog=top.prog, metavar="COMMAND", required=True, help=argparse.SUPPRESS)
     for module in modules:
         import_module(f"{__package__}.{module}").add_parsers(commands)
-    for heading, names in HEADINGS.items():
-        entries = [_summary(name, commands.choices[name]) for name in names if name in commands.choices]
-        top.add_argument_group(heading, "\n".join(entries))
     return top
 
 
 def _modules_for(command: str) -> Iterable[str]:
-    """Return the modules that a command line with this first word needs. Help and usage errors list all commands."""
+    """Return the modules that a command line with this first word needs. A usage error lists all commands."""
     if command == "--version":
         return ()
     return [module for module, names in MODULES.items() if command in names] or MODULES
-
-
-def _summary(name: str, command: argparse.ArgumentParser) -> str:
-    """Return a command's entry in `--help`: its name and the first paragraph of its description."""
-    label, summary = f"{name:<12} ", (command.description or "").partition("\n\n")[0]
-    return textwrap.fill(summary, HELP_WIDTH - 2, initial_indent=label, subsequent_indent=" " * len(label))
 
 
 def _explain(command: str, options: argparse.Namespace, message: str) -> str:

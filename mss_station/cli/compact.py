@@ -6,6 +6,7 @@ import argparse
 import json
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import read_station
@@ -17,7 +18,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "compact",
         compact,
-        "Rebuild a stopped station's store without any trace of deleted data.",
+        SUMMARIES["compact"],
         "The volume needs free space of twice the store's content. An interruption does no harm. A running station "
         "returns unused space by itself, so use this only to complete an erasure.",
         example="/var/lib/s1",

@@ -19,6 +19,7 @@ from roamcast.mss_station.admin.settings import Setting
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
 from roamcast.mss_station.cli.output import format_table
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.profiles import BACKEND, PROFILES
@@ -50,7 +51,7 @@ class _Parser(argparse.ArgumentParser):
 
 def add_parsers(commands: Commands) -> None:
     """Add the `config` commands."""
-    group = add_group(commands, "config", "Read and change the configuration of the group.", parser_class=_Parser)
+    group = add_group(commands, "config", SUMMARIES["config"], parser_class=_Parser)
     key_help = f"Key of the entry: {config_text.KEY_FORMS}."
     example = "/var/lib/s1 settings/away-max"
 

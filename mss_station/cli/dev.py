@@ -20,6 +20,7 @@ from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.changes import warn
 from roamcast.mss_station.cli.dev_backend import Backend
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP, PROFILES, Profile
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
@@ -50,7 +51,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "dev",
         dev,
-        "Run a station for development on this machine, and write credentials for its hosts.",
+        SUMMARIES["dev"],
         "The station listens on 127.0.0.1 only, has presence on, and runs until Ctrl-C. The other commands work on DIR "
         "as on any station. A second run keeps the port, keys and messages, and adds new hosts and topics; if the "
         "station is still running, it adds them and exits. A station that `init` or `join` created is refused.\n\n"

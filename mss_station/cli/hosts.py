@@ -20,6 +20,7 @@ from roamcast.mss_station.admin.hosts import Enrolment, Removal
 from roamcast.mss_station.cli.arguments import KEY_OPTION, RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, counted, format_table
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import InvalidHosts, UsageError
 from roamcast.transport.plain_text import printable
@@ -32,7 +33,7 @@ LOG_PROGRESS_S: Final = 2.0
 
 def add_parsers(commands: Commands) -> None:
     """Add the `hosts` commands."""
-    group = add_group(commands, "hosts", "Enrol, list, rekey, revoke and erase hosts, and refresh their credentials.")
+    group = add_group(commands, "hosts", SUMMARIES["hosts"])
     _add_enrolment_commands(group)
 
     parser = add_command(

@@ -12,6 +12,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.stored import read_group
@@ -31,7 +32,7 @@ from roamcast.transport.segment.tail import decode_tail
 
 def add_parsers(commands: Commands) -> None:
     """Add the `logs` commands."""
-    group = add_group(commands, "logs", "Verify, upload and show the delivery log of a station.")
+    group = add_group(commands, "logs", SUMMARIES["logs"])
     add_command(
         group,
         "verify",

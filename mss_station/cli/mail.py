@@ -22,6 +22,7 @@ from roamcast.mss_station.cli.arguments import (
     check_station_directory,
 )
 from roamcast.mss_station.cli.output import ExitCode, counted
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlConnection, ControlError, Json, NotRunning
@@ -39,7 +40,7 @@ STDIN: Final = "-"
 
 def add_parsers(commands: Commands) -> None:
     """Add `mail send` and `mail read`, and their earlier spellings."""
-    mail = add_group(commands, "mail", "Send and read mail between stations.")
+    mail = add_group(commands, "mail", SUMMARIES["mail"])
     _add_send(
         mail,
         "send",

@@ -10,6 +10,7 @@ from typing import Final
 from roamcast.middleware.fifo_broadcast.cluster_costs import Load, controls_under_load, gain, load, pairs, size_of
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.cluster_syntax import FLAT, Clusters
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json
@@ -33,7 +34,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "plan",
         show,
-        "Recommend a cluster layout for a number of stations.",
+        SUMMARIES["plan"],
         "The command compares the load of the busiest station in one flat cluster and in several clusters that are "
         "joined pairwise by gateways. If clusters are better, it prints a value for settings/clusters in which s1, s2, "
         "... stand for the ids of your stations.",

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.cli.run import add_log_options, http_argument
 from roamcast.mss_station.errors import UsageError
@@ -22,7 +23,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "relay",
         relay,
-        "Forward WebSockets to the stations, for hosts behind HTTP proxies or limited to port 443.",
+        SUMMARIES["relay"],
         "One relay reaches every station of the group. It uses no key, keeps no state and sees only ciphertext. It "
         "answers /healthz, logs to standard error, and runs until SIGTERM or SIGINT. Put its public URL into "
         "settings/relays, so that credentials contain it.",

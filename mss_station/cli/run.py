@@ -17,6 +17,7 @@ from typing import Final
 from roamcast.middleware.errors import Error, InvariantError, LocalProtocolError, RemoteProtocolError
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, StoreNotCommitted, UsageError
 from roamcast.mss_station.monitoring.systemd import Notifier
@@ -49,7 +50,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "run",
         run,
-        "Run a station in the foreground.",
+        SUMMARIES["run"],
         "The station logs to standard error. It exits with code 0 on SIGTERM or SIGINT and when its retirement is "
         "complete, and with code 3 if it cannot start or continue. With settings/failover on, the signal first sends "
         "the hosts to other stations and waits up to 2 s for a peer to store this station's messages; a second signal "

@@ -16,6 +16,7 @@ from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.invitation import issue_invitation
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import reports_interrupt
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import PROFILES
@@ -41,7 +42,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "init",
         init,
-        "Create the first station of a new group.",
+        SUMMARIES["init"],
         "This writes the station's keys, station.toml and store. Add further stations with `invite` and `join`.",
         example="/var/lib/s1 --id s1 --group fleet --hosts 10.0.0.1:7001 --stations 10.0.0.1:7002",
         directory="Directory for the new station. It is created if necessary.",
@@ -68,7 +69,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "invite",
         invite,
-        "Print a token that lets one station join the group.",
+        SUMMARIES["invite"],
         "Anyone who has the token can use it, so treat it like a password.",
         example="/var/lib/s1 --valid 2h",
         directory=RUNNING_STATION,
@@ -84,7 +85,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "join",
         join_group,
-        "Create a station that joins an existing group.",
+        SUMMARIES["join"],
         "Every station of the group must confirm the join; the command reports which ones it is waiting for. If it is "
         "interrupted, run the same command again.\n\n"
         "Exit codes: 0 joined; 2 usage error or malformed token; 3 not joined, with the reason on the last line.",
@@ -105,7 +106,7 @@ def add_parsers(commands: Commands) -> None:
     )
 
     parser = add_command(
-        add_group(commands, "keys", "Manage the keys of a station."),
+        add_group(commands, "keys", SUMMARIES["keys"]),
         "rotate",
         rotate,
         "Replace the station's link and signing keys without interrupting service.",

@@ -9,6 +9,7 @@ from typing import Final
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
@@ -61,7 +62,7 @@ settings/clusters again without it."""
 
 def add_parsers(commands: Commands) -> None:
     """Add the `stations` commands."""
-    group = add_group(commands, "stations", "List and retire the stations of the group.")
+    group = add_group(commands, "stations", SUMMARIES["stations"])
     add_command(
         group,
         "list",

@@ -12,6 +12,7 @@ from typing import Final
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.output import ExitCode, Result
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.status_hosts import format_host
 from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
@@ -39,7 +40,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "status",
         show_status,
-        "Show the state of a running station.",
+        SUMMARIES["status"],
         "The output covers the store, links to peers, hosts, configuration and counters. It contains no keys and no "
         "message bodies. In a large fleet the text lists only the hosts with problems, and --json lists all. The exit "
         "code is 3 if the station is stopped.",
@@ -55,7 +56,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "health",
         show_health,
-        "Check whether a station accepts messages.",
+        SUMMARIES["health"],
         "The first line is `ready`, or `not ready` with the reason. Further lines name problems that do not stop "
         "messages. The exit code is 0 if the station is ready, 1 if it runs but accepts no messages, 2 if DIR is "
         "not a station directory or an option is wrong, and 3 if the station is stopped or does not answer.",

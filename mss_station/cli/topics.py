@@ -17,6 +17,7 @@ from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, describe_overridden, remarks, reports_interrupt, warn
 from roamcast.mss_station.cli.hosts import names_in_file
 from roamcast.mss_station.cli.output import format_table
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import topic_schema
 from roamcast.mss_station.config.settings import AT_ONCE
 from roamcast.mss_station.config.topic_schema import PERMISSIONS, format_names, some_names, split_names
@@ -33,8 +34,8 @@ LISTS_EXPLAINED: Final = (
 
 def add_parsers(commands: Commands) -> None:
     """Add the `topics` and `host-groups` commands."""
-    _add_topic_commands(add_group(commands, "topics", "Manage topics and their permissions."))
-    _add_group_commands(add_group(commands, "host-groups", "Manage host groups for permission lists.", ["groups"]))
+    _add_topic_commands(add_group(commands, "topics", SUMMARIES["topics"]))
+    _add_group_commands(add_group(commands, "host-groups", SUMMARIES["host-groups"], ["groups"]))
 
 
 def _add_topic_commands(commands: Commands) -> None:

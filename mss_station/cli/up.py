@@ -22,6 +22,7 @@ from roamcast.mss_station.admin.profiles import differences
 from roamcast.mss_station.cli import run, setup
 from roamcast.mss_station.cli.arguments import Commands, add_command
 from roamcast.mss_station.cli.output import ExitCode
+from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import PROFILES
@@ -54,7 +55,7 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "up",
         up,
-        "Create a group, join it or resume, and then run the station.",
+        SUMMARIES["up"],
         "All stations can start with the same options, in any order. Each needs `mss-station api` on the same "
         "directory. A station that exists runs at once. An empty directory joins the peers' group. A group is created "
         "only when every peer reports an empty directory. Until then the command waits, and logs the reason.\n\n"

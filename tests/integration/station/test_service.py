@@ -140,11 +140,25 @@ def test_the_version_is_printed(make_group: MakeGroup, capsys: pytest.CaptureFix
     assert capsys.readouterr().out == f"mss-station {version('roamcast')}\n"
 
 
-def test_a_missing_extra_is_named_in_one_line(tmp_path: Path) -> None:
+def run_without_the_extra(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     program = (
         "import sys; sys.modules.update(cryptography=None, tabulate=None, tomli_w=None, fsspec=None)\n"
         "from roamcast.mss_station.cli import main; sys.exit(main())"
     )
-    done = subprocess.run([sys.executable, "-c", program, "status", "."], capture_output=True, text=True, cwd=tmp_path)
+    return subprocess.run([sys.executable, "-c", program, *arguments], capture_output=True, text=True, cwd=folder)
+
+
+@pytest.mark.parametrize("option", ["--help", "--version"])
+def test_help_and_version_need_no_extra(tmp_path: Path, capsys: pytest.CaptureFixture[str], option: str) -> None:
+    with pytest.raises(SystemExit, match="0"):
+        main([option])
+    done = run_without_the_extra(tmp_path, option)
+    assert done.returncode == 0
+    assert done.stdout.split() == capsys.readouterr().out.split()
+    assert "'.[station]'" in done.stderr
+
+
+def test_a_missing_extra_is_named_in_one_line(tmp_path: Path) -> None:
+    done = run_without_the_extra(tmp_path, "status", ".")
     (line,) = done.stderr.splitlines()
     assert done.returncode == 3 and line.endswith("pip install '.[station]'")
