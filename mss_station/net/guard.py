@@ -115,6 +115,9 @@ class PortGuard:
         self._by_user: dict[str, list[Connection]] = {}
         self._closing: dict[Connection, tuple[int, Reason]] = {}
         """The connections that are to be ended, earliest first."""
+        self.is_cleared_out = False
+        """Whether `clear_out` has been called, and the port has not been reopened."""
+        self._cleared: list[Accepted] = []
         self._have_keys_changed = False
         self._unexplained = self._unexplained_before = 0
         """The number of connections that had no handshake outcome: as far as they have been logged, and at the last
@@ -134,7 +137,25 @@ class PortGuard:
     @property
     def is_full(self) -> bool:
         """Whether the queues of ended connections alone exceed the budget, so that no new one must begin."""
-        return self.budget is not None and self.ended_queues.size > self.budget.limit
+        return self.is_cleared_out or (self.budget is not None and self.ended_queues.size > self.budget.limit)
+
+    def clear_out(self) -> None:
+        """End all connections to free their memory, and admit no new one until `reopen_if_empty` succeeds."""
+        self.monitor.catch_up()
+        self.is_cleared_out, self._cleared = True, [each.tcp for each in self._open.values()]
+        for connection in list(self._open.values()):
+            self._shut_down(connection, discard_output=True)
+        if self._cleared:
+            self._metrics.count("connections_closed.memory", len(self._cleared))
+            text = "the station has grown by over connection-memory-max, and cannot tell which connection is the cause"
+            self._metrics.line(logging.WARNING, "connections_closed", text)
+
+    def reopen_if_empty(self) -> bool:
+        """Admit connections again if libzmq has freed all those of `clear_out`. Return whether it has."""
+        while self._cleared and not self._cleared[-1].is_open:
+            self._cleared.pop()
+        self.is_cleared_out = bool(self._cleared or self._listener.poll(0))
+        return not self.is_cleared_out
 
     def received(self, channel: bytes, part: zmq.Frame) -> bool:
         """Account for a message part, and return whether to serve it. Call this for every part after the routing id."""
@@ -296,7 +317,7 @@ class PortGuard:
                 self.monitor.failed[WRONG_KEY] = self.monitor.failed.get(WRONG_KEY, 0) + count
                 text += ". A host with a wrong or outdated station key also causes this"
             self._metrics.line(logging.WARNING, "other_protocol", text, self._domain)
-        elif not self._in_handshake and unexplained == self._unexplained_before:
+        elif not (self._in_handshake or self.is_cleared_out) and unexplained == self._unexplained_before:
             self._unexplained = unexplained  # some connections have two outcomes, or no reported end
         self._unexplained_before = unexplained
 
@@ -356,14 +377,19 @@ class PortGuard:
         self._closing.setdefault(connection, (self._now() + CLOSE_GRACE, reason))
 
     def _end(self, connection: Connection, reason: Reason) -> None:
+        # Without a reset, a client that has filled the TCP window stays blocked in its write.
+        if self._shut_down(connection, discard_output=reason in (Reason.SURPLUS, Reason.UNFINISHED)):
+            self._report(connection, reason)
+
+    def _shut_down(self, connection: Connection, *, discard_output: bool) -> bool:
+        """End a connection. Return False if it had already been shut down or closed."""
         self._ended(connection.tcp.descriptor)
         if connection.is_too_large or not connection.tcp.is_open:
-            return
+            return False
         if connection.channel:
             self.ended_queues.by_channel[connection.channel].tcp = connection.tcp
-        # Without a reset, a client that has filled the TCP window stays blocked in its write.
-        connection.tcp.shut_down(discard_output=reason in (Reason.SURPLUS, Reason.UNFINISHED))
-        self._report(connection, reason)
+        connection.tcp.shut_down(discard_output=discard_output)
+        return True
 
     def _report(self, connection: Connection, reason: Reason, detail: str = "") -> None:
         client, address, code = connection.client, connection.tcp.address, reason.name.lower()

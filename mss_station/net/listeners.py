@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ import zmq
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.registry import Directory
 from roamcast.mss_station.net.auth import Authenticator
+from roamcast.mss_station.net.growth_bound import GrowthBound
 from roamcast.mss_station.net.guard import CHECK_INTERVAL, GuardSchedule, PortGuard
 from roamcast.mss_station.net.memory_budget import MemoryBudget
 from roamcast.mss_station.system.files import StationConfig
@@ -21,6 +23,7 @@ from roamcast.mss_station.system.memory import resident_meter
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.periodic import repeating
 from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.sockets.accepted import can_measure_connections
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import (
@@ -77,6 +80,19 @@ def limit_connections(zap: ZapResponder, monitor: HandshakeMonitor) -> None:
     monitor.accept_queue.adjust(is_overloaded=zap.longest_wait_s >= OVERLOADED_S)
 
 
+def _warn_unmeasured(metrics: Metrics, *, knows_own_size: bool) -> None:
+    consequence = (
+        "the station closes all hosts' connections whenever it has grown by connection-memory-max"
+        if knows_own_size
+        else "connection-memory-max does not apply, and one host can use up the station's memory"
+    )
+    text = (
+        f"this system does not count the bytes of a connection, as under gVisor or outside Linux, so {consequence}; "
+        "unless you trust every host, run the station on a Linux kernel"
+    )
+    metrics.line(logging.WARNING, "connections_unmeasured", text)
+
+
 @contextmanager
 def open_listeners(
     *,
@@ -97,6 +113,7 @@ def open_listeners(
         CannotBind: An endpoint cannot be bound.
     """
     seed_ids()
+    is_measured = can_measure_connections()
     with ExitStack() as stack:
         context = new_context()
         stack.callback(context.destroy, 0)
@@ -132,7 +149,14 @@ def open_listeners(
             loop.add_reader(monitor.socket, monitor.count)
         loop.after_poll(lambda: admit_hosts(zap, hosts) if zap.waiting and not guards[HOSTS].is_full else None)
         loop.add_deadline(lambda: 0 if zap.waiting else None)
-        schedule = GuardSchedule(list(guards.values()), loop.clock.now, stack.enter_context(resident_meter()))
+        resident = stack.enter_context(resident_meter())
+        if not is_measured:
+            _warn_unmeasured(metrics, knows_own_size=resident() > 0)
+            bound = GrowthBound(
+                guards[HOSTS], lambda: registry.settings().connection_memory_max, loop.clock.now, resident
+            )
+            loop.after_poll(bound.check)
+        schedule = GuardSchedule(list(guards.values()), loop.clock.now, resident)
         stack.enter_context(repeating(schedule.enforce_during_stall, CHECK_INTERVAL / SECOND, "roamcast-guard"))
         loop.after_poll(schedule.check)
         loop.add_deadline(schedule.next_deadline)

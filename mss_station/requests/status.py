@@ -20,6 +20,8 @@ from roamcast.mss_station.system.control_server import Client
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.mss_station.system.scans import Scans
+from roamcast.transport.container_limits import memory_limit
+from roamcast.transport.sockets.accepted import can_measure_connections
 from roamcast.transport.sockets.file_limit import file_limit
 
 
@@ -105,6 +107,8 @@ class StatusReport:
                 "stations": own.stations,
                 "publishes_at": publish_port,
                 "open_files_max": file_limit(),
+                "memory_max": memory_limit(),
+                "measures_connections": can_measure_connections(),
             },
             "links": self._links(published_to, published_from),
             "group": self._group(),

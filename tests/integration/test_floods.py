@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import resource
 import socket
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
@@ -21,10 +20,11 @@ from roamcast.mss_station.testing.local_station import LocalStation
 from roamcast.transport.wire.host import encode_up
 from tests.integration.station.conftest import RawHost
 from tests.integration.station.raw_connections import assert_served
+from tests.support.kernels import needs_byte_counts
 from tests.support.waiting import TIMEOUT_S
 from tests.support.wire_hosts import MORE, WireHost
 
-pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts")]
+pytestmark = [pytest.mark.long, needs_byte_counts]
 
 ACCOUNTS = 40
 PING = encode_up(Ping(1, 0))

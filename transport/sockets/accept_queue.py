@@ -1,4 +1,4 @@
-"""Keep the wait in the kernel's queue of unaccepted connections short. This works on Linux only.
+"""Keep the wait in the kernel's queue of unaccepted connections short. This needs the counts of a Linux kernel.
 
 A client's handshake times out while it waits there, and the queue is served oldest first. With a long queue, a slow
 station would compute only handshakes that are about to be abandoned. A client that finds the queue full repeats its
@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import socket
 import struct
-import sys
 from contextlib import suppress
 from typing import Final
 
 from roamcast.transport.descriptors import borrowed_socket, identity_of
+from roamcast.transport.sockets.accepted import can_measure_connections
 
 BACKLOG_MIN: Final = 16
 TCP_QUEUED: Final = struct.Struct("=24xI")
@@ -33,7 +33,7 @@ class AcceptQueue:
     def add(self, descriptor: int) -> None:
         """Include a descriptor that has begun to listen."""
         with suppress(OSError), borrowed_socket(descriptor) as listener:
-            if sys.platform == "linux" and listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            if can_measure_connections() and listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
                 self._identities[descriptor] = identity_of(descriptor)
 
     def adjust(self, *, is_overloaded: bool) -> None:
@@ -48,7 +48,7 @@ class AcceptQueue:
         self.accepted = self._queued = 0
         for descriptor, identity in self._identities.items():
             with suppress(OSError, struct.error), borrowed_socket(descriptor) as listener:
-                if sys.platform == "linux" and identity_of(descriptor) == identity:
+                if identity_of(descriptor) == identity:
                     if self._backlog != before:
                         listener.listen(self._backlog)
                     info = listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_QUEUED.size)

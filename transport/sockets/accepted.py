@@ -14,6 +14,7 @@ import sys
 import termios
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
 from typing import Final, NamedTuple
 
 from roamcast.transport.descriptors import borrowed_socket, identity_of
@@ -23,6 +24,7 @@ TCP_COUNTS: Final = struct.Struct("=120xQQ")
 UNAUTHENTICATED_SENT_MAX: Final = 270
 """A CURVE server sends 234 bytes before it knows the client's key. A refusal adds 12, and READY more than 50."""
 CURVE_MESSAGE_BYTES: Final = 33
+TRIAL_TIMEOUT_S: Final = 2.0
 
 
 def wire_bytes(size: int) -> int:
@@ -47,6 +49,51 @@ class SocketCounters(NamedTuple):
     def is_authenticated(self) -> bool:
         """Whether the handshake has succeeded."""
         return self.sent > UNAUTHENTICATED_SENT_MAX
+
+
+def _counters(connection: socket.socket) -> SocketCounters | None:
+    """Return what the system reports in the places where Linux has the counts, or None if it refuses."""
+    try:
+        sent, received = TCP_COUNTS.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size))
+        waiting, unsent = _queued(connection, termios.FIONREAD), _queued(connection, termios.TIOCOUTQ)
+    except (OSError, AttributeError, struct.error):
+        return None
+    return SocketCounters(received - waiting, waiting, sent, unsent)
+
+
+def _queued(connection: socket.socket, request: int) -> int:
+    return int.from_bytes(fcntl.ioctl(connection.fileno(), request, bytes(4)), sys.byteorder)
+
+
+@cache
+def can_measure_connections() -> bool:
+    """Return whether the system counts a connection's bytes as Linux does. The first call tries it on loopback.
+
+    gVisor calls itself Linux, but reports zeros. By those, no connection would ever finish its handshake.
+    """
+    try:
+        return _counts_known_traffic()
+    except OSError:  # a loopback interface that is down or filtered must not turn the limits off
+        with socket.socket() as unconnected:
+            return _counters(unconnected) is not None
+
+
+def _counts_known_traffic() -> bool:
+    expected = SocketCounters(taken=20, waiting=30, sent=100, unsent=0)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TRIAL_TIMEOUT_S)
+        with socket.socket() as client:
+            client.settimeout(TRIAL_TIMEOUT_S)
+            client.connect(listener.getsockname())
+            with listener.accept()[0] as server:
+                server.settimeout(TRIAL_TIMEOUT_S)
+                server.sendall(bytes(expected.sent))
+                client.recv(expected.sent)
+                client.sendall(bytes(expected.taken + expected.waiting))  # which also acknowledges the server's bytes
+                server.recv(expected.taken)
+                found = _counters(server)
+    # A kernel may count the SYN as a byte.
+    return found is not None and all(0 <= got - due <= 1 for got, due in zip(found, expected, strict=True))
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,18 +122,13 @@ class Accepted:
             return False
 
     def intake(self) -> SocketCounters | None:
-        """Return the kernel's counts, or None if the connection has ended or the system is not Linux."""
-        if sys.platform == "linux":
-            with suppress(OSError, struct.error), borrowed_socket(self.descriptor) as connection:
-                info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size)
-                sent, received = TCP_COUNTS.unpack(info)
-                waiting, unsent = self._queued(termios.FIONREAD), self._queued(termios.TIOCOUTQ)
+        """Return the kernel's counts, or None if the connection has ended or the system cannot measure it."""
+        if can_measure_connections():
+            with suppress(OSError), borrowed_socket(self.descriptor) as connection:
+                counters = _counters(connection)
                 if self.is_open:
-                    return SocketCounters(received - waiting, waiting, sent, unsent)
+                    return counters
         return None
-
-    def _queued(self, request: int) -> int:
-        return int.from_bytes(fcntl.ioctl(self.descriptor, request, bytes(4)), sys.byteorder)
 
     def shut_down(self, *, discard_output: bool = False) -> None:
         """End the connection. libzmq then discards its unfinished message, and closes the descriptor."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import select
 import socket
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -25,9 +24,9 @@ from roamcast.transport.sockets.monitor import CLOSED, UP
 from roamcast.transport.sockets.station import WRONG_KEY
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, until
 from tests.integration.station.raw_connections import GREETING, PART, assert_served, closed, dial
+from tests.support.kernels import needs_byte_counts
 
 pytestmark = pytest.mark.usefixtures("short_timers")
-linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts")
 
 
 @pytest.fixture
@@ -69,7 +68,7 @@ def truncating(endpoint: str, limit: int) -> Iterator[str]:
             thread.join()
 
 
-@linux
+@needs_byte_counts
 @pytest.mark.parametrize(
     ("attaches", "sent", "client"),
     [(True, 21 << 20, "host 'eve'"), (False, 2 << 20, "an unidentified client")],
@@ -93,7 +92,7 @@ def test_an_unfinished_message_ends_its_connection(
     assert_served(other)
 
 
-@linux
+@needs_byte_counts
 @pytest.mark.parametrize("port", ["hosts", "stations"])
 def test_a_large_handshake_ends_its_connection(group: Group, caplog: pytest.LogCaptureFixture, port: str) -> None:
     station = group.start("s1")
@@ -106,7 +105,7 @@ def test_a_large_handshake_ends_its_connection(group: Group, caplog: pytest.LogC
     assert f"on the port for {port}: it sent more than 8 KiB before it was authenticated" in caplog.text
 
 
-@linux
+@needs_byte_counts
 def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
     """The station is held up, and is measured before it reads on. Frames that it has read count no longer."""
     credential = group.enrol("ann")
@@ -206,7 +205,7 @@ def test_a_closed_connection_ends_its_session(group: Group) -> None:
     assert_served(bob)
 
 
-@linux
+@needs_byte_counts
 def test_a_late_frame_does_not_make_a_handshake_look_like_another_protocol(
     group: Group, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 
@@ -19,11 +18,12 @@ from roamcast.mss_station.runtime.engine import Engine
 from roamcast.transport.wire.host import encode_up
 from tests.integration.station.conftest import PATIENCE_S, Group, RawHost, until
 from tests.integration.station.raw_connections import PART, assert_served, closed
+from tests.support.kernels import needs_byte_counts
 from tests.support.wire_hosts import MORE, WireHost
 
 pytestmark = [
     pytest.mark.usefixtures("short_timers"),
-    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for its byte counts"),
+    needs_byte_counts,
 ]
 PING = encode_up(Ping(1, 0))
 Connect = Callable[..., WireHost]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import socket
 import struct
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
@@ -25,9 +24,9 @@ from roamcast.transport.sockets.accept_queue import BACKLOG_MIN, AcceptQueue
 from roamcast.transport.sockets.context import HANDSHAKE_MS
 from roamcast.transport.sockets.station import BACKLOG, HOSTS, STATIONS, HandshakeMonitor
 from roamcast.transport.sockets.zap import ENDPOINT, IN_ORDER_S, ZapResponder
+from tests.support.kernels import needs_byte_counts
 
 KNOWN, STRANGE = bytes(32), b"\1" * 32
-ON_LINUX = pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the length of a listen queue")
 
 
 class Rig:
@@ -106,7 +105,7 @@ def backlog_of(descriptor: int) -> int:
         return struct.unpack("=28xI", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 32))[0]
 
 
-@ON_LINUX
+@needs_byte_counts
 def test_the_listen_queue_closes_while_hosts_wait_for_admission_and_then_grows_back(rig: Rig) -> None:
     with closing(HandshakeMonitor(rig.hosts)) as monitor:
         rig.hosts.backlog = BACKLOG
@@ -127,7 +126,7 @@ def test_the_listen_queue_closes_while_hosts_wait_for_admission_and_then_grows_b
         assert [adjusted() for _ in range(9)] == [min(BACKLOG_MIN << i, largest) for i in range(9)]
 
 
-@ON_LINUX
+@needs_byte_counts
 @pytest.mark.parametrize(("accepted", "backlog"), [(0, BACKLOG_MIN), (20, 20), (40, 100)])
 def test_the_listen_queue_shrinks_only_if_a_connection_stays_in_it(accepted: int, backlog: int) -> None:
     with socket.create_server(("127.0.0.1", 0), backlog=100) as listener, ExitStack() as clients:
@@ -142,7 +141,7 @@ def test_the_listen_queue_shrinks_only_if_a_connection_stays_in_it(accepted: int
         assert backlog_of(listener.fileno()) == backlog
 
 
-@ON_LINUX
+@needs_byte_counts
 def test_a_descriptor_that_has_passed_to_another_socket_is_left_alone() -> None:
     with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0), backlog=7) as other:
         queue = AcceptQueue(100)
