@@ -10,14 +10,16 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from roamcast.mss_station.cli.arguments import HELP_WIDTH, Commands, add_command, check_station_directory
+from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.changes import warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, Result, counted
-from roamcast.mss_station.doctor.availability import check_availability, check_open_files, file_limit
+from roamcast.mss_station.cli.overview import HELP_WIDTH, SUMMARIES
+from roamcast.mss_station.doctor.availability import check_availability
 from roamcast.mss_station.doctor.containment import check_containment
 from roamcast.mss_station.doctor.credentials import check_certificate, check_tokens
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
+from roamcast.mss_station.doctor.resources import check_resources
 from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import tidy
@@ -29,8 +31,8 @@ def add_parsers(commands: Commands) -> None:
         commands,
         "doctor",
         doctor,
-        "Say what stands between a group and production.",
-        "The command checks permissions, quotas, failover, copies, relays and the limit on open files, and prints "
+        SUMMARIES["doctor"],
+        "The command checks permissions, quotas, failover, copies, relays, open files and memory, and prints "
         "each finding with the commands that fix it. It changes nothing. The exit code is 1 if there is a finding "
         "that is not accepted, and 3 if the station or the database does not answer. Advice does not change it.",
         example="/var/lib/s1 --token-file /etc/roamcast/tokens --accept open-topic:news",
@@ -91,12 +93,9 @@ def _examine(options: argparse.Namespace) -> tuple[list[Finding], dict[str, str]
     """Return the findings, and for each part that was not checked, how to include it."""
     group = Group(options.dir)
     tokens = [] if options.token_file is None else read_tokens(options.token_file)
-    findings = [*check_containment(group, tokens), *check_availability(group)]
-    unchecked = {}
-    if (limit := file_limit(group)) is None:
-        unchecked["open-files"] = "start the station with this release"
-    else:
-        findings += check_open_files(group, limit)
+    on_resources, left_out = check_resources(group)
+    findings = [*check_containment(group, tokens), *check_availability(group), *on_resources]
+    unchecked = {str(check): "start the station with this release" for check in left_out}
     if options.token_file is None:
         unchecked["tokens"] = "pass --token-file FILE"
     else:

@@ -2,7 +2,8 @@
 
 - `findings`: the checks' names, and the form of a result.
 - `containment`: permissions and quotas.
-- `availability`: stations, copies, open files and relays.
+- `availability`: stations, copies and relays.
+- `resources`: open files and memory of the running station.
 - `credentials`: token files and certificates.
 - `database`: the bridge's PostgreSQL. It needs the `backend` extra.
 """

@@ -4,19 +4,12 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
-from typing import Final
 from urllib.parse import urlsplit
 
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.settings import FAILOVER_STATIONS_MIN, read_relay_list
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
-from roamcast.mss_station.requests.answers import check_answer
-from roamcast.mss_station.system.control import NotRunning, ask
 from roamcast.mss_station.system.markers import STATION_FILE
-from roamcast.transport.sockets.file_limit import FILES_MAX
-
-FILES_SPARE: Final = 2_048
-"""The descriptors that a station should have beyond one for each enrolled host."""
 
 
 def check_availability(group: Group) -> Iterator[Finding]:
@@ -59,27 +52,4 @@ def _check_relays(group: Group) -> Iterator[Finding]:
             f"Hosts reach {', '.join(plain)} without TLS. Messages are still encrypted, but pages served over HTTPS "
             "and many networks refuse such a connection. First serve the relay with TLS, and then set its new URL.",
             (group.set_command("relays", " ".join(secure)),),
-        )
-
-
-def file_limit(group: Group) -> int | None:
-    """Return the running station's limit on open files, or None if it is stopped or too old to tell."""
-    try:
-        status = check_answer(ask(group.path, {"command": "status", "group_only": True}))["status"]
-    except NotRunning:
-        return None
-    limit: int | None = status["station"].get("open_files_max")
-    return limit
-
-
-def check_open_files(group: Group, limit: int) -> Iterator[Finding]:
-    """Yield a finding unless `limit` lets all hosts attach to this station, as they may after a failure."""
-    needed = min(group.registry.host_count() + FILES_SPARE, FILES_MAX)
-    if limit < needed:
-        yield Finding(
-            Check.OPEN_FILES,
-            f"The station may open {limit} files, and should have at least {needed}, because each connection takes "
-            f"one. Restart it with a higher limit: LimitNOFILE={FILES_MAX} under systemd, `ulimits` under Compose, or "
-            "this command in the shell that starts it, which may need root.",
-            (f"ulimit -n {FILES_MAX}",),
         )

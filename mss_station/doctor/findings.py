@@ -35,6 +35,8 @@ class Check(StrEnum):
     SENDER_HOLDS = "sender-holds"
     RECIPIENT_BACKLOG = "recipient-backlog"
     FORGETTING = "forgetting"
+    UNMEASURED_CONNECTIONS = "unmeasured-connections"
+    CONNECTION_MEMORY = "connection-memory"
 
 
 @dataclass(frozen=True, slots=True)

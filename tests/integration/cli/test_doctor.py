@@ -8,6 +8,7 @@ import resource
 import shlex
 import subprocess
 import sys
+import threading
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -19,9 +20,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from examples.support.debian_packages import environment_for
+from examples.support.ports import free_port
 from examples.support.postgres import PASSWORD, Postgres
+from roamcast.middleware.model.settings import MIB
+from roamcast.mss_station import Station
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.requests import status
 from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.bridges import BridgeProcess
@@ -54,6 +59,9 @@ class Doctor:
 
     def checks(self):
         return [each["check"] for each in self.findings()]
+
+    def advice(self):
+        return [each["check"] for each in json.loads(self.run("--json")[1])["advice"]]
 
     def run_fixes(self):
         for command in [line.strip() for line in self.run()[1].splitlines() if line.startswith("    ")]:
@@ -102,28 +110,84 @@ def doctor(tmp_path, capsys):
 def test_a_running_group_with_the_defaults_is_cured_and_a_low_file_limit_is_found(capsys):
     with LocalGroup(3, topics=["news"], proxies=False) as group:
         doctor = Doctor(group.admin.path, capsys)
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        is_low = hard != resource.RLIM_INFINITY and hard < 2_048
+        assert ("open-files" in doctor.checks()) == is_low
+        doctor.options = ["--accept", "open-files"] if is_low else []  # only root could raise that limit
         doctor.cure("open-permissions", "open-topic", "quotas", "backlog-expiry", "failover", "copies")
+        doctor.options = []
         assert "not checked: open-files" not in doctor.run()[1]
         if not hasattr(resource, "prlimit"):
             lacking("prlimit", "use Linux")
-        resource.prlimit(group.stations[0].status()["station"]["process"], resource.RLIMIT_NOFILE, (1024, 1024))
+        resource.prlimit(group.stations[0].status()["station"]["process"], resource.RLIMIT_NOFILE, (500, 500))
         [finding] = doctor.findings()
-        assert finding["check"] == "open-files" and "may open 1024 files" in finding["text"]
+        assert finding["check"] == "open-files"
+        assert "may open 500 files" in finding["text"]
+
+
+@pytest.fixture
+def running(tmp_path, capsys):
+    """The doctor of a station that runs in this process, so that a test can change what the station's system tells."""
+    path = tmp_path / "s1"
+    ends = ["--hosts", f"127.0.0.1:{free_port()}", "--stations", f"127.0.0.1:{free_port()}"]
+    assert main(["init", str(path), "--id", "s1", "--group", "g", "--profile", "open-signup", *ends]) == 0
+    doctor = Doctor(path, capsys)
+    doctor.options = ["--accept", "stations,open-files"]
+    with Station(path) as station:
+        (thread := threading.Thread(target=station.run, daemon=True)).start()
+        until(lambda: "not checked: open-files" not in doctor.run()[1], "the station answers")
+        yield doctor
+        station.stop()
+        thread.join()
+
+
+def test_a_budget_beyond_a_quarter_of_the_stations_memory_gets_advice(running, monkeypatch):
+    running.options += ["--accept", "unmeasured-connections"]
+    for limit, is_advised in [(None, False), (2048 * MIB, False), (2047 * MIB, True), (10**9, True)]:
+        monkeypatch.setattr(status, "memory_limit", lambda limit=limit: limit)
+        assert running.advice() == ["connection-memory"] * is_advised
+    running.cure()
+    assert running.advice() == []
+    assert running.admin.settings.get("connection-memory-max").value == 238 * MIB
+    monkeypatch.setattr(status, "memory_limit", lambda: 100 * MIB)
+    running.cure()
+    assert "Give it 128 MiB." in " ".join(running.run()[1].split())
+
+
+def test_a_station_that_cannot_measure_connections_gets_advice(running, monkeypatch):
+    running.options += ["--accept", "connection-memory"]
+    for can_measure in (True, False):
+        monkeypatch.setattr(status, "can_measure_connections", lambda answer=can_measure: answer)
+        assert running.advice() == ([] if can_measure else ["unmeasured-connections"])
+        assert running.run()[0] == 0
+
+
+def test_what_an_older_station_does_not_report_is_named_as_not_checked(running, monkeypatch):
+    collect = status.StatusReport.collect_group
+
+    def as_in_0_5_0(report):
+        sections = collect(report)
+        del sections["station"]["memory_max"], sections["station"]["measures_connections"]
+        return sections
+
+    before = json.loads(running.run("--json")[1])["not_checked"]
+    monkeypatch.setattr(status.StatusReport, "collect_group", as_in_0_5_0)
+    code, output = running.run("--json")
+    assert code == 0
+    assert json.loads(output)["not_checked"].keys() - before == {"unmeasured-connections", "connection-memory"}
+    assert running.advice() == []
 
 
 def test_a_group_without_the_settings_of_new_groups_gets_advice_and_the_same_exit_code(doctor):
-    def advice():
-        return [each["check"] for each in json.loads(doctor.run("--json")[1])["advice"]]
-
-    assert advice() == []
+    assert doctor.advice() == []
     for name in ("recipient-backlog-max", "forget-after"):
         doctor.admin.settings.set(name, "off")
     assert main(["config", "apply", str(doctor.path), "open-signup"]) == 0
-    assert advice() == ["recipient-backlog", "forgetting"]
+    assert doctor.advice() == ["recipient-backlog", "forgetting"]
     code, output = doctor.run("--accept", "forgetting")
     assert code == 0 and "advice: recipient-backlog" in output and "accepted: forgetting" in output
     doctor.cure()
-    assert advice() == []
+    assert doctor.advice() == []
 
 
 def test_each_loosened_setting_is_found_and_its_fix_keeps_the_others(doctor):
