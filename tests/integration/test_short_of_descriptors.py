@@ -67,3 +67,23 @@ def test_every_number_of_free_descriptors(group, step, via):
 def test_another_thread_leaves_any_small_number(group, via):
     for free in range(6):
         run_app(group, "rival", via, free)
+
+
+STARTS = """
+import contextlib, resource, runpy, sys, zmq
+from roamcast.transport.sockets.context import started_context
+
+rival = runpy.run_path(sys.argv[1])["rival"]
+resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+with rival(0):
+    for _ in range(300_000):
+        with contextlib.suppress(OSError, zmq.ZMQError):
+            started_context().term()
+started_context().term()
+"""
+
+
+@pytest.mark.long
+def test_another_thread_cannot_take_the_descriptors_that_were_reserved_for_libzmq():
+    done = subprocess.run([sys.executable, "-c", STARTS, APP], capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stderr
