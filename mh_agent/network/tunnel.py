@@ -18,6 +18,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import urlsplit
 
@@ -262,7 +263,8 @@ def _abort(web: ClientConnection) -> None:
 def _default_tls() -> ssl.SSLContext:
     """Return a context that trusts the system's authorities, or certifi's where Python finds none, as on phones."""
     context, paths = ssl.create_default_context(), ssl.get_default_verify_paths()
-    if not (paths.cafile or paths.capath or context.cert_store_stats()["x509_ca"]):
+    has_folder = paths.capath and any(Path(paths.capath).glob("*"))  # a slim image may have an empty one
+    if not (paths.cafile or has_folder or context.cert_store_stats()["x509_ca"]):
         with suppress(ImportError):
             import certifi
 

@@ -183,7 +183,8 @@ def test_agent_works_with_the_base_install(bare_python):
 def test_agent_imports_from_plain_zip_files_and_has_root_certificates(wheel, bare_python, tmp_path):
     check(sys.executable, "-m", "pip", "download", "--quiet", "certifi", cwd=tmp_path)
     [certifi] = tmp_path.glob("*.whl")
-    no_roots = [f"SSL_CERT_{kind}={tmp_path / 'missing'}" for kind in ("FILE", "DIR")]
+    (tmp_path / "empty").mkdir()
+    no_roots = ["SSL_CERT_FILE=missing", "SSL_CERT_DIR=empty"]
     output = check("env", f"PYTHONPATH={wheel}:{certifi}", *no_roots, bare_python, "-c", FROM_ARCHIVES, cwd=tmp_path)
     agent_file, certifi_file, roots = output.splitlines()
     assert Path(agent_file).is_relative_to(wheel)
