@@ -63,7 +63,8 @@ def install(extras: Sequence[str], *, lowest: bool = False) -> None:
         try:
             if others != wanted and find_spec("pyspark") is None:
                 # PySpark is published as source. Making its wheel takes a core about as long as all other packages.
-                build = [sys.executable, "-m", "pip", "wheel", "--no-deps", "-c", str(pins), "-w", scratch, "pyspark"]
+                build = [sys.executable, "-m", "pip", "wheel", "--progress-bar=off", "--no-deps", "pyspark"]
+                build += ["-c", str(pins), "-w", scratch]
                 building = pool.submit(dev.run_step, build, "Cannot make a wheel of PySpark.")
                 dev.pip_install(sys.executable, what, [*options, *others])
                 building.result()

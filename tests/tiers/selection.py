@@ -29,8 +29,12 @@ COSTLY_FOLDERS = (
     "tests/simulation/",
     "tests/soak/",
     "tests/unit/analytics/",
+    "tests/unit/costs/",
+    "tests/unit/examples/",
+    "tests/unit/middleware/failover/",
+    "tests/unit/mss_station/cli/",
 )
-"""Their tests start processes, audits or simulations, and are `full` unless marked. All other tests are `quick`."""
+"""Their tests run processes, audits, simulations or whole groups, and are `full` unless marked. Others are `quick`."""
 
 
 @dataclass(frozen=True)

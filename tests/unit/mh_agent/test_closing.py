@@ -12,6 +12,7 @@ from roamcast.mh_agent.network import linger
 from roamcast.middleware.model.host_frames import Data, Hello, Refused, Uack
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     "program",
     [

@@ -100,6 +100,7 @@ def test_suspend_ends_a_drain_at_once(start_drain, station, caplog):
     assert "timed out" not in caplog.text
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("call", ["drain", "catch_up"])
 def test_an_event_of_an_earlier_session_is_awaited(make_agent, station, call):
     def drain(timeout):

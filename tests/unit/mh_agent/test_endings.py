@@ -76,6 +76,7 @@ with Agent(sys.argv[1]) as agent:
 """
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("times", ["once", "again"])
 def test_interrupt_ends_the_program_by_one_traceback(credential, station, times):
     """Also if a second interrupt hits the wait for the agent's thread."""

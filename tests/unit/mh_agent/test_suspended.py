@@ -58,6 +58,7 @@ def threads_of(pid: int) -> dict[str, tuple[str, int]]:
     return threads
 
 
+@pytest.mark.full
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
 @pytest.mark.parametrize("kind", ["Agent", "AsyncAgent"])
 def test_no_thread_runs_while_the_agent_is_suspended(credential, station, tmp_path, kind):

@@ -187,6 +187,7 @@ def test_the_journal_omits_retained_messages(make_agent, station, tmp_path):
     assert list(zip(sent["number"], sent["addressee"], strict=True)) == [(1, "#t"), (2, "#t"), (3, "t")]
 
 
+@pytest.mark.full
 def test_command_listen_output(credential, station):
     options = ["listen", str(credential), "--topic", "t", "--presence", "bob"]
     listener = subprocess.Popen([*COMMAND, *options], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -228,6 +229,7 @@ def test_command_listen_output(credential, station):
     assert listener.returncode == 0
 
 
+@pytest.mark.full
 def test_the_command_resubscribes_after_state_lost(credential, station):
     listener = subprocess.Popen(
         [*COMMAND, "listen", str(credential), "--topic", "t"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
@@ -244,6 +246,7 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
     assert listener.returncode == 0
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("options", "frame"),
     [

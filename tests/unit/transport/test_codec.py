@@ -391,6 +391,7 @@ items = plain_items | topic_items
 stamps = st.dictionaries(slots, counters, max_size=6).map(lambda entries: tuple(sorted(entries.items())))
 
 
+@pytest.mark.full
 @given(items)
 def test_any_item_round_trips(item: Item) -> None:
     assert decode_item(encode_item(item)) == item

@@ -47,6 +47,7 @@ packets = st.builds(
 )
 
 
+@pytest.mark.full
 @settings(max_examples=40)
 @given(packets)
 def test_any_packet_round_trips(packet: LanPacket) -> None:

@@ -76,6 +76,7 @@ def assert_refused_quickly(data: bytes) -> None:
 HUGE = (1 << 31, 1 << 40, 1 << 63, (1 << 64) - 1)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("length", HUGE)
 @pytest.mark.parametrize("major", range(2, 8))
 def test_a_huge_length_costs_nothing(major: int, length: int) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from roamcast.transport.plain_text import plain
 
 
@@ -11,6 +13,7 @@ def test_printable_characters_stay_and_the_rest_is_escaped() -> None:
     assert plain(b"C:\\new \x85\xff") == r"C:\\new \x85\xff"
 
 
+@pytest.mark.full
 def test_every_character_and_invalid_byte_has_a_unique_printable_form() -> None:
     characters = [chr(code) for code in range(0x110000) if not 0xD800 <= code <= 0xDFFF and chr(code) != " "]
     invalid_bytes = [bytes([code]) for code in range(128, 256)]

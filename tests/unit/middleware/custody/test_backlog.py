@@ -306,6 +306,7 @@ def test_the_progress_of_many_hosts_is_published_over_several_ticks(net, many):
     assert not net.rows
 
 
+@pytest.mark.full
 @pytest.mark.rules("no_read_budget", slots=(1,), window_entries=20)
 def test_many_absent_hosts_cost_no_writes_and_return_over_several_ticks(net, many):
     w, *absent = many

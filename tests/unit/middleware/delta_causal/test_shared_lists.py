@@ -155,6 +155,7 @@ def lockstep(group, seed: int, broadcasts: float, limit: int | None, strict: boo
     return deliveries, split
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("limit", [0, 1, 2, 4, None])
 def test_tags_and_deliveries_are_those_of_a_list_for_each_destination(group, limit):
     totals = [lockstep(group, seed, 0.5, limit, False) for seed in range(16)]

@@ -43,6 +43,7 @@ def is_rows(frame: object, origin: int) -> bool:
     return isinstance(frame, DataBatch) and frame.origin == origin
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("name", SHAPES)
 def test_an_entry_is_stable_only_once_every_station_has_it(make_group: Make, name: str) -> None:
     layout, count = SHAPES[name]

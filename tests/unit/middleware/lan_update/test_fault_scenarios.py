@@ -228,6 +228,7 @@ def windows_needed(make_lan: Any, packets: int) -> list[int]:
     return progress
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("packets", "most"), [(6, 9), (4, 13), (3, 18), (2, 25)])
 def test_many_keys_of_one_bucket_cross_in_several_short_overlaps(make_lan, packets, most):
     progress = windows_needed(make_lan, packets)

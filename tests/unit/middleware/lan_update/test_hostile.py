@@ -46,6 +46,7 @@ def packet(rng: Random, known: list[Entry]) -> LanPacket:
     )
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("seed", range(12))
 def test_arbitrary_packets_are_harmless(make_lan: Any, seed: int) -> None:
     print(f"seed {seed}")

@@ -71,6 +71,7 @@ def test_a_full_disk_without_a_reserve_closes_the_store(store: Store) -> None:
     assert committer.commit([row(1, 100_000)], SECOND + 2)
 
 
+@pytest.mark.full
 def test_another_writer_closes_the_store_which_is_logged_every_ten_seconds(
     store: Store, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -82,6 +82,7 @@ def test_a_changed_value_is_detected(directory: Path, identity: StationIdentity,
             store.load()
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("column", [*COLUMNS["lan_history"].split(), "checksum"])
 @pytest.mark.parametrize("entry", [LIVE, DELETED], ids=["live", "deleted"])
 @pytest.mark.parametrize("has_entry", [True, False])
