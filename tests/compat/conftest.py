@@ -1,4 +1,4 @@
-"""Fixtures of the compatibility tests. A test that takes `release` runs once for each, unless it has `only`."""
+"""Fixtures of the compatibility tests. A test that takes `release` runs once for each, unless a mark restricts it."""
 
 from __future__ import annotations
 
@@ -21,6 +21,11 @@ def cases(releases: Iterable[Release]) -> list[object]:
 def only(*releases: Release) -> pytest.MarkDecorator:
     """Restrict a test to these releases."""
     return pytest.mark.parametrize("release", releases, ids=str)
+
+
+def latest_in_ci(*releases: Release) -> pytest.MarkDecorator:
+    """Restrict a test to these releases, and move all but the latest to the long tier."""
+    return pytest.mark.parametrize("release", cases(releases))
 
 
 @pytest.fixture(params=RELEASES, ids=str)

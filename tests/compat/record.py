@@ -14,7 +14,11 @@ from pathlib import Path
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.compat import (
     accounts,
+    eventful_nights,
     failover_group,
+    forgotten_hosts,
+    holds,
+    incomplete_stations,
     interrupted_group,
     output_surface,
     python_surface,
@@ -26,8 +30,9 @@ from tests.compat.bridge import backend, sql_surface
 from tests.compat.deployment import Deployment, endpoint_options, wait
 from tests.compat.kotlin import devices as kotlin_devices
 from tests.compat.kotlin.tools import public_api
-from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, V0_1, Release
-from tests.compat.typescript import clients, devices
+from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_1, Release
+from tests.compat.relocation import start_relocated
+from tests.compat.typescript import clients, devices, logins
 from tests.support import jvm
 from tests.support.databases import new_server
 from tests.support.release import export
@@ -130,13 +135,13 @@ def record_devices(release: Release, home: Path, code: Path) -> None:
 
 def record_services(release: Release, home: Path, code: Path) -> None:
     with Deployment(home, code, RECORDED_AT) as group:
-        release.save("services", service_surface.describe(group, release in SINCE_0_4))
+        release.save("services", service_surface.describe(group, release))
 
 
 def record_bridge(release: Release, home: Path, code: Path) -> None:
     with new_server() as server:
         with Deployment(home, code, RECORDED_AT) as group:
-            metrics = backend.interrupt(group, url := server.create_database())
+            metrics = backend.interrupt(group, url := server.create_database(), release in SINCE_0_5)
         release.save("bridge-metrics", metrics)
         release.save("sql", sql_surface.describe(url))
     pack_home(release, "bridge", home)
@@ -151,7 +156,9 @@ def record_typescript(release: Release, home: Path, code: Path) -> None:
     with Deployment(home, code, RECORDED_AT) as group, unfinished_work.new_group(group, devices.STORES) as relay:
         devices.interrupt(group, relay, package, is_keyed=release in SINCE_0_4)
         if release in SINCE_0_4:
-            clients.interrupt(group, package)
+            clients.interrupt(group, package, has_unsent=release in SINCE_0_5)
+        if release in SINCE_0_5:
+            logins.interrupt(group, package)
     pack_home(release, "typescript-stores", home)
 
 
@@ -174,6 +181,41 @@ def record_kotlin(release: Release, home: Path, code: Path) -> None:
     pack_home(release, "kotlin-states", home)
 
 
+def record_incomplete(release: Release, home: Path, code: Path) -> None:
+    for name, interrupt, check in (
+        ("incomplete-return", incomplete_stations.interrupt_return, incomplete_stations.check_return),
+        ("incomplete-join", incomplete_stations.interrupt_join, incomplete_stations.check_join),
+    ):
+        with FaultInjector() as faults, Deployment(home / name, code, RECORDED_AT) as group:
+            interrupt(group, faults)
+        pack_home(release, name, group.home)
+        with Deployment(group.home, code, NEXT_DAY) as group:
+            check(group)
+
+
+def record_forgotten(release: Release, home: Path, code: Path) -> None:
+    forgotten_hosts.record(home, code)
+    with Deployment(home, code, RECORDED_AT + timedelta(hours=1)) as group:
+        holds.interrupt(group)
+    pack_home(release, "forgotten-and-held", home)
+    with Deployment(home, code, NEXT_DAY) as group:
+        start_relocated(group)
+        holds.check(group)
+        forgotten_hosts.check(group)
+
+
+def record_nights(release: Release, home: Path, code: Path) -> None:
+    eventful_nights.record(home, code)
+    for report in home.glob("*/*/report.json"):  # the remedy for a missing log names the folder by its absolute path
+        report.write_text(report.read_text().replace(f"{home}/", ""))
+    files = [path for folder in ("uploaded", *eventful_nights.OUTPUTS) for path in (home / folder).rglob("*")]
+    release.pack("eventful-nights", home, (path for path in files if path.suffix != ".html"))
+    for output in eventful_nights.OUTPUTS:
+        copy = release.unpack("eventful-nights", home / f"check-{output}")
+        with Deployment(copy, code, eventful_nights.AUDITED_AT) as auditor:
+            eventful_nights.check(auditor, output)
+
+
 def write_metadata(release: Release, code: Path) -> None:
     """Make the exported code report its own version, and not that of the installed distribution."""
     (folder := code / f"roamcast-{release}.dist-info").mkdir()
@@ -194,15 +236,16 @@ PARTS_SINCE_0_3 = {
     "typescript": record_typescript,
 }
 PARTS_SINCE_0_4 = {"accounts": record_accounts, "kotlin": record_kotlin}
+PARTS_SINCE_0_5 = {"incomplete": record_incomplete, "forgotten": record_forgotten, "nights": record_nights}
 
 
 def main(version: str = "", *parts: str) -> None:
     releases = {str(release): release for release in RELEASES}
     if (release := releases.get(version)) is None:
         sys.exit(f"name a release first: {', '.join(releases)}")
-    known = (
-        PARTS | (PARTS_SINCE_0_3 if release in SINCE_0_3 else {}) | (PARTS_SINCE_0_4 if release in SINCE_0_4 else {})
-    )
+    known = dict(PARTS)
+    for since, added in ((SINCE_0_3, PARTS_SINCE_0_3), (SINCE_0_4, PARTS_SINCE_0_4), (SINCE_0_5, PARTS_SINCE_0_5)):
+        known |= added if release in since else {}
     if unknown := set(parts) - set(known):
         sys.exit(f"unknown part {min(unknown)!r}; choose from {', '.join(known)}")
     with tempfile.TemporaryDirectory(prefix="roamcast-") as scratch:

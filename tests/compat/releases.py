@@ -10,6 +10,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from tests.support.release import prefer_to_installed
+
 RECORDED_AT = datetime(2025, 1, 15, 12, tzinfo=UTC)
 """The wall clock of the processes that wrote the recorded files."""
 NEXT_DAY = RECORDED_AT + timedelta(days=1)
@@ -46,7 +48,7 @@ class Release:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(archive.extractfile(entry).read())
                 path.chmod(entry.mode)
-        return target
+        return prefer_to_installed(target) if name == "source" else target
 
     def save(self, name: str, content: dict[str, Any]) -> None:
         """Write a JSON object with one entry per line."""
@@ -61,8 +63,11 @@ V0_1 = Release("0.1.0", "e38aff0")
 V0_2 = Release("0.2.0", "fbb07204")
 V0_3 = Release("0.3.0", "b0b2b997")
 V0_4 = Release("0.4.0", "1df93c02")
-RELEASES = (V0_1, V0_2, V0_3, V0_4)
+V0_5 = Release("0.5.0", "227368c3")
+RELEASES = (V0_1, V0_2, V0_3, V0_4, V0_5)
 SINCE_0_3 = RELEASES[RELEASES.index(V0_3) :]
 """The releases that have lifetimes, the bridge, the HTTP API, the warehouse and the TypeScript agent."""
 SINCE_0_4 = RELEASES[RELEASES.index(V0_4) :]
 """The releases that have erasure, `open-signup`, idempotency keys, the TypeScript client and the Kotlin agent."""
+SINCE_0_5 = RELEASES[RELEASES.index(V0_5) :]
+"""The releases that have catching up, `forget-after`, holds, fair claims, `createAuth` and the audit's discards."""

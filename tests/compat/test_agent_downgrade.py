@@ -74,7 +74,7 @@ os._exit(0)
 """
 
 
-@pytest.mark.long("0.3.0")
+@pytest.mark.long("0.3.0", "0.4.0")
 def test_an_event_that_a_released_agent_has_given_is_redelivered_after_the_upgrade(released_code):
     with LocalGroup(1) as group:
         ada = group.agent("ada")
@@ -95,7 +95,7 @@ with Agent(sys.argv[1]) as agent:
 """
 
 
-@pytest.mark.long("0.3.0", "0.4.0")
+@pytest.mark.long("0.3.0", "0.4.0", "0.5.0")
 def test_a_released_agent_opens_a_credential_with_relays(released_code):
     with LocalGroup(1, settings={"relays": ["wss://relay.invalid/roamcast"]}) as group:
         ada, credential = group.agent("ada", via="direct"), group.credential("bob")

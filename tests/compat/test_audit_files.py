@@ -13,10 +13,11 @@ import duckdb
 import pytest
 from pyarrow import parquet
 
-from tests.compat.conftest import only
+from tests.compat import eventful_nights
+from tests.compat.conftest import latest_in_ci, only
 from tests.compat.deployment import Deployment
 from tests.compat.plain_values import without_additions
-from tests.compat.releases import RECORDED_AT, SINCE_0_3, Release
+from tests.compat.releases import RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_5, Release
 from tests.compat.surface import Surface, breaking_changes, json_traits, metrics_surface
 
 FIRST_DAY = str(RECORDED_AT.date())
@@ -86,7 +87,7 @@ def test_the_first_night_with_uploaded_keys(auditor: Deployment) -> None:
     check_audit(auditor, FIRST_DAY, keys="")
 
 
-@pytest.mark.long("0.1.0", "0.2.0", "0.3.0")
+@latest_in_ci(*RELEASES)
 def test_the_second_night_continues_from_the_recorded_state(release: Release, auditor: Deployment) -> None:
     shutil.copytree(auditor.home / "audit" / FIRST_DAY, auditor.home / "new" / FIRST_DAY)
     # Only the carried state says that this segment is settled and no longer needed.
@@ -110,7 +111,7 @@ def warehouse(home: Path, columns: dict[str, list[str]]) -> dict[str, Any]:
         }
 
 
-@pytest.mark.long("0.3.0")
+@pytest.mark.long
 @only(*SINCE_0_3)
 def test_the_warehouse_keeps_its_rows_when_a_night_is_added_or_repeated(release: Release, tmp_path: Path) -> None:
     out = release.unpack("audit", tmp_path) / "audit"
@@ -127,3 +128,10 @@ def test_the_warehouse_keeps_its_rows_when_a_night_is_added_or_repeated(release:
             assert warehouse(tmp_path, columns) == recorded, day
     days = parquet.read_table(out / "warehouse/daily")["day"].to_pylist()
     assert sorted(days) == [FIRST_DAY, SECOND_DAY, THIRD_DAY]
+
+
+@pytest.mark.parametrize("output", ["settled", pytest.param("provisional", marks=pytest.mark.long)])
+@latest_in_ci(*SINCE_0_5)
+def test_discards_are_counted_once_and_explain_a_later_gap(release: Release, output: str, tmp_path: Path) -> None:
+    with Deployment(release.unpack("eventful-nights", tmp_path), clock=eventful_nights.AUDITED_AT) as auditor:
+        eventful_nights.check(auditor, output)

@@ -10,12 +10,12 @@ import pytest
 from roamcast.mh_agent import generate_keys
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment
-from tests.compat.releases import V0_2, V0_3, V0_4
+from tests.compat.releases import SINCE_0_3, V0_2
 
 
 @pytest.mark.long
 @pytest.mark.full("0.3.0")
-@only(V0_2, V0_3, V0_4)
+@only(V0_2, *SINCE_0_3)
 def test_the_established_host_stays_and_the_other_credential_works(released_code: Path, tmp_path: Path) -> None:
     keys = generate_keys()
     key = shlex.quote(f"--public-key={keys.public}")

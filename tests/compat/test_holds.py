@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,24 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.compat.conftest import only
-from tests.compat.deployment import Deployment, request, wait
-from tests.compat.releases import V0_4
-from tests.support.apis import HOLD, write_tokens
+from tests.compat.deployment import Deployment, wait
+from tests.compat.holds import api_of_north
+from tests.compat.releases import SINCE_0_5, V0_4
 
 pytestmark = pytest.mark.long
-
-
-def api_of_north(group: Deployment) -> Callable[[int], list[str]]:
-    """Start an API, and return a function that holds ada for some seconds and returns the warnings."""
-    write_tokens(group.home / "tokens")
-    port = group.serve("api", "api north --token-file tokens", "--listen")
-
-    def hold(seconds: int) -> list[str]:
-        status, text = request(port, "POST", "/v1/holds", json.dumps({"hosts": ["ada"], "seconds": seconds}), HOLD)
-        assert status == 200, text
-        return json.loads(text)["warnings"]
-
-    return hold
 
 
 def send_while_held(stations: Deployment, agents: Deployment, hold: Callable[[int], object]) -> None:
@@ -64,6 +50,18 @@ def test_a_released_station_keeps_a_hold_and_applies_it_after_its_upgrade(releas
         released.stop("south")
         current.start("south")
         send_while_held(current, released, hold)
+
+
+@pytest.mark.parametrize("upgraded", ["north", "south"])
+@only(*SINCE_0_5)
+def test_a_hold_passes_between_versions(released_code: Path, upgraded: str, tmp_path: Path) -> None:
+    with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
+        released.create_group("ada", "bob")
+        released.stop(upgraded)
+        current.start(upgraded)
+        north, south = (current, released) if upgraded == "north" else (released, current)
+        (hold := api_of_north(north))(300)
+        send_while_held(south, released, hold)
 
 
 @pytest.mark.parametrize("skew_s", [-240, 240])

@@ -15,7 +15,7 @@ from tests.compat import failover_group
 from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, wait
 from tests.compat.interrupted_group import EXPECTED, resume
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, V0_1, V0_2, V0_3, V0_4, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, V0_1, V0_2, V0_3, V0_4, V0_5, Release
 
 Versions = dict[str, Deployment]
 DIRECTIONS = (("ada", "bob"), ("bob", "ada"))
@@ -29,8 +29,10 @@ MIXTURES = {
     "0.3.0 stations with failover": V0_3,
     "0.4.0 agent with failover": V0_4,
     "0.4.0 stations with failover": V0_4,
+    "0.5.0 agent with failover": V0_5,
+    "0.5.0 stations with failover": V0_5,
 }
-MIXTURES_IN_CI = ("0.4.0 agent with failover", "0.4.0 stations with failover")
+MIXTURES_IN_CI = ("0.5.0 agent with failover", "0.5.0 stations with failover")
 CASES = {name: pytest.param(name, marks=[] if name in MIXTURES_IN_CI else [pytest.mark.long]) for name in MIXTURES}
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.accounts import hosts_that_are
-from tests.compat.conftest import only
+from tests.compat.conftest import latest_in_ci
 from tests.compat.deployment import Deployment, wait
 from tests.compat.releases import SINCE_0_3, SINCE_0_4, V0_2, Release
 from tests.compat.traffic import EVERYBODY, TOPIC, History, violations
@@ -114,8 +114,7 @@ class Fleet:
             self.close(host)
 
 
-@pytest.mark.long("0.2.0", "0.3.0")
-@only(V0_2, *SINCE_0_3)
+@latest_in_ci(V0_2, *SINCE_0_3)
 def test_a_group_is_upgraded_under_traffic(release: Release, released_code: Path, tmp_path: Path) -> None:
     with Deployment(tmp_path, released_code) as released, Deployment(tmp_path) as current:
         fleet = Fleet(released, current)

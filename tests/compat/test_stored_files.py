@@ -9,11 +9,11 @@ import pytest
 
 from roamcast.middleware.model.host_state import pack_state, unpack_state
 from roamcast.mss_station.system.datadir import PeersSeen
-from tests.compat import accounts, failover_group, replaced_devices
-from tests.compat.conftest import only
+from tests.compat import accounts, failover_group, forgotten_hosts, holds, incomplete_stations, replaced_devices
+from tests.compat.conftest import latest_in_ci, only
 from tests.compat.deployment import Deployment, endpoint_options
 from tests.compat.interrupted_group import EXPECTED, LARGE, resume
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, V0_1, V0_2, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_1, V0_2, Release
 from tests.compat.relocation import relocate, start_relocated
 
 
@@ -41,8 +41,7 @@ def test_an_interrupted_group_continues(tmp_path: Path) -> None:
         assert code == 0, output + errors
 
 
-@pytest.mark.long("0.2.0", "0.3.0")
-@only(V0_2, *SINCE_0_3)
+@latest_in_ci(V0_2, *SINCE_0_3)
 def test_a_failover_group_continues(release: Release, tmp_path: Path) -> None:
     with Deployment(release.unpack("group", tmp_path), clock=NEXT_DAY) as group:
         assert failover_group.resume(group) == failover_group.EXPECTED
@@ -52,14 +51,51 @@ def test_a_failover_group_continues(release: Release, tmp_path: Path) -> None:
         group.audit(*failover_group.STATIONS, "west")
 
 
-@only(*SINCE_0_4)
+@latest_in_ci(*SINCE_0_4)
 def test_erasures_idempotency_keys_and_the_profile_continue(release: Release, tmp_path: Path) -> None:
     with Deployment(release.unpack("accounts", tmp_path), clock=NEXT_DAY) as group:
         accounts.check(group)
 
 
-@pytest.mark.long("0.3.0")
-@only(*SINCE_0_3)
+@latest_in_ci(*SINCE_0_5)
+def test_an_incomplete_station_discards_nothing_and_catches_up(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("incomplete-return", tmp_path), clock=NEXT_DAY) as group:
+        incomplete_stations.check_return(group)
+
+
+@pytest.mark.long
+@only(*SINCE_0_5)
+def test_the_backup_of_an_incomplete_station_is_restored_with_a_warning(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("incomplete-return", tmp_path), clock=NEXT_DAY) as group:
+        code, _, warnings = group.run("mss-station restore south.backup restored --alone")
+    assert code == 0, warnings
+    assert "may lack any number of hosts" in warnings
+
+
+@pytest.mark.long
+@only(*SINCE_0_5)
+def test_a_station_that_has_never_caught_up_completes_its_join(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("incomplete-join", tmp_path), clock=NEXT_DAY) as group:
+        incomplete_stations.check_join(group)
+
+
+@latest_in_ci(*SINCE_0_5)
+def test_a_hold_continues_and_forgotten_hosts_stay_forgotten(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("forgotten-and-held", tmp_path), clock=NEXT_DAY) as group:
+        start_relocated(group)
+        holds.check(group)
+        forgotten_hosts.check(group)
+
+
+@pytest.mark.long
+@only(*SINCE_0_5)
+def test_forgetting_continues_a_month_later(release: Release, tmp_path: Path) -> None:
+    with Deployment(release.unpack("forgotten-and-held", tmp_path), clock=NEXT_DAY + forgotten_hosts.MONTH) as group:
+        start_relocated(group)
+        forgotten_hosts.check_a_month_later(group)
+
+
+@latest_in_ci(*SINCE_0_3)
 def test_lifetimes_and_inherited_floors_continue(release: Release, tmp_path: Path) -> None:
     with Deployment(release.unpack("devices", tmp_path), clock=NEXT_DAY) as group:
         replaced_devices.check(group)
@@ -77,8 +113,7 @@ def test_each_form_of_own_floor_keeps_its_meaning(release: Release, tmp_path: Pa
     assert [pack_state(state) for state in (bob, cyd, dee)] == list(stored.values())
 
 
-@pytest.mark.quick
-@pytest.mark.long("0.3.0")
+@pytest.mark.long("0.3.0", "0.4.0")  # the store of 0.2.0 passes through the same migrations
 @only(V0_2, *SINCE_0_3)
 def test_a_backup_is_restored(release: Release, tmp_path: Path) -> None:
     release.unpack("group", tmp_path)
@@ -104,7 +139,6 @@ def test_peers_seen_is_read(release: Release, tmp_path: Path) -> None:
     assert PeersSeen(release.unpack("group", tmp_path) / "south").seen[1].starts >= 2
 
 
-@pytest.mark.quick("1")
 @pytest.mark.long("2", "3")
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_an_older_store_is_migrated(version: int, tmp_path: Path) -> None:

@@ -13,15 +13,13 @@ from examples.support.postgres import PASSWORD, Postgres
 from tests.compat.bridge import backend, dump, sql_surface
 from tests.compat.bridge.backend import GRANTS
 from tests.compat.bridge.dump import sql
-from tests.compat.conftest import only
+from tests.compat.conftest import latest_in_ci, only
 from tests.compat.deployment import Deployment, request, wait
 from tests.compat.interpreters import python
 from tests.compat.plain_values import without_additions
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.surface import breaking_changes, metrics_surface
-
-pytestmark = only(*SINCE_0_3)
 
 RELEASED_WORKER = """
 import json, signal, sys
@@ -36,6 +34,20 @@ def handle(db, row):
 
 signal.alarm(120)
 worker = Worker(sys.argv[1], handle)
+worker.run()
+"""
+FAIR_WORKER = """
+import signal, sys
+from roamcast.mss_station.backend.bridge import Worker, send
+
+def handle(db, row):
+    print(row.text)
+    if row.sender == "ada":
+        send(db, "from the worker", to=["bob", "cyd"])
+        worker.stop()
+
+signal.alarm(120)
+worker = Worker(sys.argv[1], handle, fair=True)
 worker.run()
 """
 
@@ -63,6 +75,8 @@ def rows(release: Release, url: str) -> dict[str, list[dict]]:
     return {table: sql(url, query.format(table))[0][0] for table in tables}
 
 
+@pytest.mark.long("0.4.0")  # the schema of 0.3.0 passes through the same steps
+@only(*SINCE_0_3)
 def test_the_migration_keeps_every_row_and_the_sql(
     release: Release, group: Deployment, postgres: Postgres, database: str
 ) -> None:
@@ -77,7 +91,7 @@ def test_the_migration_keeps_every_row_and_the_sql(
     assert without_additions(rows(release, database), recorded) == recorded
 
 
-@pytest.mark.long("0.3.0")
+@latest_in_ci(*SINCE_0_3)
 def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_path: Path) -> None:
     def changes_after(statement: str) -> list[str]:
         sql(database, statement)
@@ -90,7 +104,7 @@ def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_
     assert "function retry: removed" in changes_after("DROP FUNCTION roamcast.retry")
 
 
-@pytest.mark.long("0.3.0")
+@latest_in_ci(*SINCE_0_3)
 def test_the_backend_continues(
     release: Release, group: Deployment, database: str, worker_url: str, released_code: Path
 ) -> None:
@@ -107,6 +121,7 @@ def test_the_backend_continues(
     assert list(map(json.loads, handled.splitlines())) == [
         ["ada", "due again", 1],
         ["ada", "waiting", 0],
+        *([["dee", "after a turn", 0], ["eve", "before a turn", 0]] if release in SINCE_0_5 else []),
         ["cyd", "long lifetime", 0],
         ["ada", "rain", 0],
         ["ada", "at the station", 0],
@@ -129,10 +144,24 @@ def test_the_backend_continues(
         **{state: state for state in backend.OUTBOX_STATES - {"new", "pending"}},
         **dict.fromkeys([*sent, "end"], "stored"),
         "new, short lifetime": "expired",
+        **({"new, to each": "stored"} if release in SINCE_0_5 else {}),
     }
+    for host in ("dee", "eve") if release in SINCE_0_5 else ():
+        group.attach(host, "north")
+        group.call("submit", "ada", "send", host, b"end")
+        assert group.receive_until(host, b"end") == [("mail", "office", b"new, to each")]
     assert breaking_changes(release.load("bridge-metrics"), metrics_surface(request(port, "GET", "/metrics")[1])) == []
 
     # A delay of ten days cannot be awaited, so this is the one change to a table that belongs to the bridge.
     sql(database, "UPDATE roamcast.heads SET retry_at = retry_at - interval '10 days'")
     delayed = sql(worker_url, "SELECT body, attempts FROM roamcast.claim(10) WHERE sender = 'bob'")
     assert delayed == [(b"delayed", 1), (b"behind the delayed row", 0)]
+
+
+@latest_in_ci(*SINCE_0_5)
+def test_senders_keep_their_turns(group: Deployment, database: str, worker_url: str, released_code: Path) -> None:
+    group.admin(f"bridge office.toml --database {database} --migrate")
+    handled = python(FAIR_WORKER, worker_url, code=released_code)
+    assert handled.splitlines() == ["before a turn", "after a turn", "long lifetime", "due again"]
+    sent = sql(worker_url, "SELECT recipient FROM roamcast.outbox WHERE body = 'from the worker' ORDER BY id")
+    assert sent == [("bob",), ("cyd",)]

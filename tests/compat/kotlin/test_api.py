@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.conftest import only
+from tests.compat.conftest import latest_in_ci
 from tests.compat.kotlin.tools import public_api
 from tests.compat.releases import SINCE_0_4, Release
 from tests.compat.surface import breaking_changes
@@ -36,7 +36,7 @@ BREAKING = [
 ]
 
 
-@only(*SINCE_0_4)
+@latest_in_ci(*SINCE_0_4)
 def test_the_public_api(release: Release) -> None:
     recorded = release.load("kotlin")
     assert "roamcast.agent.Agent" in recorded

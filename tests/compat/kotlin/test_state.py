@@ -16,7 +16,7 @@ from tests.support.kotlin import built
 
 
 @pytest.mark.long
-@pytest.mark.full("0.4.0-upgraded")
+@pytest.mark.full("0.5.0-upgraded")
 @pytest.mark.parametrize("name", HOSTS)
 @only(*SINCE_0_4)
 def test_an_agent_continues_from_its_state(release: Release, name: str, tmp_path: Path) -> None:

@@ -7,18 +7,19 @@
 | away | signed out without erasing, and a message waits for it |
 | erased | signed out and erased |
 
-With SQLite, the secret keys are in a keystore.
+With SQLite, the secret keys are in a keystore. `unsent.py` adds a fifth user.
 """
 
 from __future__ import annotations
 
 import json
-import shlex
 from pathlib import Path
 from typing import Any
 
 from tests.compat.deployment import Deployment
+from tests.compat.typescript import unsent
 from tests.compat.typescript.devices import export_databases, running
+from tests.compat.typescript.users import answer_enrolment, call, enrol
 from tests.compat.unfinished_work import peer_of, start_relay
 from tests.conformance.host import Host
 
@@ -26,29 +27,25 @@ DEVICES = {f"client-{store}": store for store in ("file", "sqlite", "indexeddb")
 USERS = ("working", "enrolling", "away", "erased")
 
 
-def _call(device: Host, user: str, method: str, *values: object) -> Any:
-    return device.call("client", user=user, method=method, values=values)["result"]
-
-
 def _send(device: Host, user: str, text: str) -> dict[str, Any]:
-    return _call(device, user, "send", peer_of(device.name), text, {"idempotencyKey": text})
+    return call(device, user, "send", peer_of(device.name), text, {"idempotencyKey": text})
 
 
 def _tell(group: Deployment, device: Host, user: str, text: str) -> None:
     group.call("submit", peer_of(device.name), "send", f"{device.name}-{user}", text)
 
 
-def _answer_enrolment(group: Deployment, device: Host, user: str) -> None:
-    device.call("enrolled", user=user, credential=(group.home / f"{device.name}-{user}.toml").read_text())
-
-
-def interrupt(group: Deployment, package: Path) -> None:
+def interrupt(group: Deployment, package: Path, has_unsent: bool) -> None:
     """Add the devices to a running group, and bring them into the recorded state."""
     for name, store in DEVICES.items():
         group.admin(f"hosts enrol north {peer_of(name)} --out {peer_of(name)}.toml")
         group.attach(peer_of(name), "north")
         with running(group, start_relay(group, "client-relay"), package, name, store) as device:
+            if has_unsent:
+                unsent.send_online(group, device)
             _leave_work(group, device)
+            if has_unsent:
+                unsent.send_offline(device)
             if store == "indexeddb":
                 export_databases(device)
         group.call("invoke", peer_of(name), "close")
@@ -58,23 +55,21 @@ def _leave_work(group: Deployment, device: Host) -> None:
     enrolments = {}
     for user in USERS:
         device.call("sign_in", user=user, stuckAt="given")
-        enrolments[user] = device.expect("enrol", user=user)
-        key = shlex.quote(f"--public-key={enrolments[user]['publicKey']}")
-        group.admin(f"hosts enrol north {device.name}-{user} {key} --out {device.name}-{user}.toml")
+        enrolments[user] = enrol(group, device, user)
         if user != "enrolling":
-            _answer_enrolment(group, device, user)
+            answer_enrolment(group, device, user)
             _tell(group, device, user, "finished")
-            assert _call(device, user, "sync")
+            assert call(device, user, "sync")
     for user in ("away", "erased"):
-        _call(device, user, "signOut", {"erase": user == "erased"})
+        call(device, user, "signOut", {"erase": user == "erased"})
     _tell(group, device, "away", "waiting")
     keys = {"stored": _send(device, "working", "stored")["key"]}
-    assert _call(device, "working", "flush")
+    assert call(device, "working", "flush")
     _tell(group, device, "working", "given")
     device.expect("message", text="given")
     group.stop("client-relay")
     keys["queued"] = _send(device, "working", "queued")["key"]
-    _call(device, "working", "send", peer_of(device.name), "without a key")
+    call(device, "working", "send", peer_of(device.name), "without a key")
     (device.state / "expected.json").write_text(json.dumps({"enrolments": enrolments, "keys": keys}))
 
 
@@ -86,7 +81,7 @@ def check(group: Deployment, device: Host) -> None:
         device.call("sign_in", user=user)
     assert device.expect("enrol", user="erased")["publicKey"] != expected["enrolments"]["erased"]["publicKey"]
     assert device.expect("enrol", user="enrolling") == expected["enrolments"]["enrolling"]
-    _answer_enrolment(group, device, "enrolling")
+    answer_enrolment(group, device, "enrolling")
 
     for user, texts in {"working": ["given"], "away": ["waiting"], "enrolling": []}.items():
         _tell(group, device, user, "end")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.conftest import only
+from tests.compat.conftest import latest_in_ci
 from tests.compat.releases import SINCE_0_3, V0_3, Release
 from tests.compat.typescript.package import unpack_package
 from tests.support.tools import run_tool
@@ -56,8 +56,7 @@ def breaking_changes(release: Release, current: Path, home: Path) -> str:
     return "\n".join(sorted({line.split("): ", 1)[-1] for line in errors.splitlines() if not line.startswith(" ")}))
 
 
-@pytest.mark.long("0.3.0")
-@only(*SINCE_0_3)
+@latest_in_ci(*SINCE_0_3)
 def test_the_declarations(release: Release, tmp_path: Path) -> None:
     errors = breaking_changes(release, built(), tmp_path)
     assert not errors, errors

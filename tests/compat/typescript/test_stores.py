@@ -12,9 +12,9 @@ from tests.compat import unfinished_work
 from tests.compat.conftest import cases
 from tests.compat.deployment import Deployment
 from tests.compat.interrupted_group import LARGE
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, Release
+from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, Release
 from tests.compat.relocation import start_relocated
-from tests.compat.typescript import clients
+from tests.compat.typescript import clients, logins, unsent
 from tests.compat.typescript.devices import STORES, opened, running
 from tests.compat.typescript.package import unpack_package
 from tests.compat.unfinished_work import HEADERS, start_relay
@@ -49,6 +49,17 @@ def test_an_agent_continues_from_its_store(scene: Scene, name: str) -> None:
 def test_clients_continue_from_their_storage(scene: Scene, name: str) -> None:
     with running(scene.group, scene.relay, built(), name, clients.DEVICES[name]) as device:
         clients.check(scene.group, device)
+        if scene.release in SINCE_0_5:
+            unsent.check(scene.group, device)
+
+
+@pytest.mark.parametrize("stage", logins.STAGES)
+@pytest.mark.parametrize("store", ["sqlite", pytest.param("indexeddb", marks=pytest.mark.long)])
+@pytest.mark.parametrize("scene", cases(SINCE_0_5), indirect=True, scope="module")
+@pytest.mark.full("0.5.0-indexeddb-signed-in")
+def test_a_login_or_its_sign_out_continues(scene: Scene, store: str, stage: str) -> None:
+    with running(scene.group, scene.relay, built(), f"{stage}-{store}", store) as device:
+        logins.check(scene.group, device, stage)
 
 
 def test_a_released_agent_joins_with_a_current_credential(scene: Scene) -> None:
