@@ -15,10 +15,10 @@ from benchmarks.peers.cases import Case, Entrant
 from benchmarks.peers.load import Setup
 from benchmarks.peers.servers import STARTING_MAX, Deployment, Role, deploy, roles_of
 from benchmarks.rig.child import Child, ChildFailed
-from tests.support.release import RELEASE_0_2, RELEASE_0_4, ROOT, export
+from tests.support.release import RELEASE_0_2, RELEASE_0_5, ROOT, export
 
 CURRENT = "current"
-RELEASES = {"0.2.0": RELEASE_0_2, "0.4.0": RELEASE_0_4}
+RELEASES = {"0.2.0": RELEASE_0_2, "0.5.0": RELEASE_0_5}
 REPLICAS = 3
 """The servers of a replicated case."""
 
