@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import glob
-import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -17,9 +16,13 @@ import pyarrow as pa
 from roamcast.analytics.engines.interface import EngineError, IndexTask, LineWriter, Row, T, apply_to_groups
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
+from roamcast.transport.container_limits import memory_limit
 
-MEMORY_LIMITS = ("512MB", "1GB", "2GB", "4GB")
+MEMORY_LIMITS_MB = (512, 1_000, 2_000, 4_000)
 """The limits at which DuckDB spills to the staging directory. A statement that fails is repeated with the next."""
+
+PYTHON_MB = 400
+"""The part of a container's memory that DuckDB must leave to the rest of the process."""
 
 THREADS_MAX = 2
 """Each thread needs its own share of the memory limit."""
@@ -66,11 +69,10 @@ class LocalEngine:
         self._staging = Staging(staging or tempfile.gettempdir())
         self._kinds: dict[str, str] = {}
         self._sizes: dict[str, int] = {}
-        self._threads = min(THREADS_MAX, os.cpu_count() or 1)
+        self._limits = _memory_limits()
         self._database = duckdb.connect(
             config={
-                "memory_limit": MEMORY_LIMITS[0],
-                "threads": self._threads,
+                "memory_limit": self._limits[0],
                 "disabled_optimizers": COSTLY_OPTIMIZER,
                 "temp_directory": str(self._staging.path),
                 "preserve_insertion_order": False,
@@ -78,7 +80,10 @@ class LocalEngine:
                 "python_enable_replacements": False,
             }
         )
-        self._database.execute("SET enable_progress_bar = false;" + SPARK_FUNCTIONS)
+        # DuckDB's default is the number of cores within a container's limit.
+        [(cores,)] = self._database.execute("SELECT current_setting('threads')").fetchall()
+        self._threads = min(THREADS_MAX, cores)
+        self._database.execute(f"SET threads = {self._threads}; SET enable_progress_bar = false;" + SPARK_FUNCTIONS)
         self._optimizers = {row[0] for row in self._database.execute("FROM duckdb_optimizers()").fetchall()}
 
     def close(self) -> None:
@@ -134,7 +139,7 @@ class LocalEngine:
     def rows(self, sql: str) -> list[Row]:
         """See `Engine`."""
         with _translated_errors():
-            return self._execute(sql, MEMORY_LIMITS)
+            return self._execute(sql, self._limits)
 
     def batches(self, sql: str) -> Iterator[pa.RecordBatch]:
         """See `Engine`."""
@@ -151,7 +156,7 @@ class LocalEngine:
 
     def _create(self, kind: str, name: str, sql: str) -> list[Row]:
         with _translated_errors():
-            result = self._execute(f"CREATE {kind} {name} AS {sql}", MEMORY_LIMITS)
+            result = self._execute(f"CREATE {kind} {name} AS {sql}", self._limits)
         self._kinds[name] = kind
         return result
 
@@ -186,6 +191,14 @@ class LocalEngine:
             self._sizes[name] = write_part(folder, 0, chain(first, batches), as_deltas=True)
         parts = [_query_of_part(path) for path in folder.rglob("*.parquet")]
         self.view(name, " UNION ALL ".join(parts))
+
+
+def _memory_limits() -> list[str]:
+    """Return `MEMORY_LIMITS_MB` as settings, lowered so that DuckDB spills or fails before a container is killed."""
+    most = MEMORY_LIMITS_MB[-1]
+    if (container := memory_limit()) is not None:
+        most = max(container // 10**6 - PYTHON_MB, container // 10**6 // 4)
+    return [f"{limit}MB" for limit in sorted({min(limit, most) for limit in MEMORY_LIMITS_MB})]
 
 
 def _query_of_part(path: Path) -> str:

@@ -1,7 +1,8 @@
 """Start of the Spark session, and one-line summaries of Spark's errors.
 
 If neither the caller, spark-submit, the environment nor Spark's configuration names a master, the session is local. It
-then uses all cores and binds to loopback, so it needs no network. The JVM's output goes to a file.
+then takes its size from the machine or container, and binds to loopback, so it needs no network. The JVM's output goes
+to a file.
 """
 
 from __future__ import annotations
@@ -19,8 +20,9 @@ from typing import TYPE_CHECKING
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark import tuning
-from roamcast.analytics.engines.spark.java import java_home
+from roamcast.analytics.engines.spark.java import find_java, warning_if_too_new
 from roamcast.analytics.engines.staging import Staging
+from roamcast.transport.container_limits import memory_limit
 from roamcast.transport.extras import how_to_install
 from roamcast.transport.url_secrets import redact_urls
 
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
 
 CONNECT = "sc://"
 LOCAL = "local[*,4]"
-"""All cores. A task may fail three times, as on a cluster, so the run survives the death of a worker process."""
+"""All cores that Java sees. A task may fail three times, as on a cluster, so the run survives the death of a worker."""
 
 
 @contextmanager
@@ -49,7 +51,10 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
     try:
         from pyspark.sql import SparkSession
     except ImportError as error:
-        raise EngineError(f"a dependency of the Spark engine is missing ({error}); {how_to_install('audit')}") from None
+        raise EngineError(
+            f"the Spark engine needs PySpark ({error}). To use an existing Spark, start "
+            f"{Path(__file__).parents[2] / 'cli.py'} with its spark-submit. To install one, {how_to_install('audit')}"
+        ) from None
     if (active := SparkSession.getActiveSession()) is not None:
         yield active
         return
@@ -73,13 +78,13 @@ def _start_classic(
     from pyspark import SparkConf
     from pyspark.sql import SparkSession
 
-    settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events)
+    java = None if "PYSPARK_GATEWAY_PORT" in os.environ else find_java(os.environ)  # spark-submit has started a JVM
+    cores = java.cores if java and java.cores else _own_cores()
+    settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events, cores)
     settings |= conf
     spark_conf = SparkConf(loadDefaults=False).setAll(list(settings.items()))
     with tempfile.TemporaryDirectory(prefix="roamcast-java-") as folder, log.open("ab") as output:
-        if "PYSPARK_GATEWAY_PORT" not in os.environ:  # else spark-submit has started the JVM
-            home = java_home(os.environ, Path(folder))
-            variables |= {"JAVA_HOME": home} if home else {}
+        variables |= java.variables(Path(folder)) if java else {}
         where = f" on master {settings['spark.master']}" if "spark.master" in settings else ""
         with deferred_signals(), environment(variables), engine_errors(f"Spark does not start{where}", log):
             session = SparkSession(_context(spark_conf, output.fileno()))
@@ -88,7 +93,7 @@ def _start_classic(
 
 
 def _settings(
-    master: str | None, conf: Mapping[str, str], scratch: str, events: int | None
+    master: str | None, conf: Mapping[str, str], scratch: str, events: int | None, cores: int
 ) -> tuple[dict[str, str], dict[str, str]]:
     """Return the audit's settings of Spark and its environment variables."""
     settings = {"spark.app.name": "roamcast-audit", "spark.ui.showConsoleProgress": "false", **tuning.AT_START}
@@ -99,8 +104,7 @@ def _settings(
     if master is None or not master.startswith("local"):
         return settings, {}
     configured = f"{dict(conf)} {dict(os.environ)} {_defaults(os.environ)}"
-    memory_mib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") >> 20
-    settings |= tuning.on_one_machine(configured, os.cpu_count() or 1, memory_mib, events) | {
+    settings |= tuning.on_one_machine(configured, cores, _own_memory() >> 20, events) | {
         "spark.driver.host": "127.0.0.1",
         "spark.driver.bindAddress": "127.0.0.1",
         "spark.local.dir": scratch,
@@ -108,6 +112,16 @@ def _settings(
     }
     python = {"PYSPARK_PYTHON": sys.executable, "PYSPARK_DRIVER_PYTHON": sys.executable}
     return settings, {**python, "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_HOSTNAME": "localhost"}
+
+
+def _own_cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def _own_memory() -> int:
+    """Return the machine's memory in bytes, or the container's limit if that is lower."""
+    machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+    return min(machine, memory_limit() or machine)
 
 
 def has_master(environment: Mapping[str, str]) -> bool:
@@ -187,7 +201,7 @@ failing = engine_errors  # released name
 
 
 def reason(error: Exception, log: Path | None = None) -> str:
-    """Return the most informative line of a failure."""
+    """Return the most informative line of a failure, and its remedy if that is known."""
     if isinstance(error, ConnectionError) or type(error).__name__ == "Py4JNetworkError":
         return "Spark's Java process has ended (out of memory, or killed?)"
     text = str(error)
@@ -197,12 +211,20 @@ def reason(error: Exception, log: Path | None = None) -> str:
         return "an executor was lost with intermediate tables; use --staging with a directory that all executors reach"
     if log is not None and ("JAVA_GATEWAY_EXITED" in text or "stopped SparkContext" in text):
         text = _reason_in_log(_lines(log.read_text(errors="replace"))) or text
+    line = _main_line(text) or type(error).__name__
+    if re.search(r"(?i)(pandas|pyarrow|numpy) >= \S+ must be installed", line):
+        return f"{line} This release of Spark needs it; upgrade it with pip, on the workers too"
+    warning = warning_if_too_new()
+    return f"{line}; {warning}" if warning else line
+
+
+def _main_line(text: str) -> str:
     lines = _lines(text)
     in_python = [i for i, line in enumerate(lines) if line.startswith("Traceback (most recent call last)")]
     if in_python:
         errors = [line for line in lines[in_python[-1] + 1 :] if re.match(r"[\w.]*(Error|Exception|Interrupt)\b", line)]
         return (errors or lines[in_python[-1] :])[0]
-    return re.sub(r"^(\w+\.)+\w+(Exception|Error): ", "", lines[0]) if lines else type(error).__name__
+    return re.sub(r"^(\w+\.)+\w+(Exception|Error): ", "", lines[0]) if lines else ""
 
 
 def _reason_in_log(lines: list[str]) -> str:

@@ -65,6 +65,13 @@ SERIAL_CORES_MAX = 4
 """With so few cores, a parallel garbage collector costs more CPU time than it saves."""
 
 HEAP_MIB_PER_CORE = 512
+"""Spark also refuses to start with much less."""
+
+DRIVER_MIB = 768
+"""What the JVM needs beside its heap, together with the audit's own process."""
+
+WORKER_MIB = 256
+"""What the Python worker of one task needs."""
 
 EVENTS_PER_PARTITION = 625_000
 PARTITION_BYTES = "16m"
@@ -98,11 +105,15 @@ def on_one_machine(configured: str, cores: int, memory_mib: int, events: int | N
         settings["spark.buffer.pageSize"] = "1m"  # every sort and aggregation begins by clearing a page
     if "spark.ui.enabled" not in configured:
         settings |= WITHOUT_UI
+    heap_mib = max(HEAP_MIB_PER_CORE, min(max(2, cores) * HEAP_MIB_PER_CORE, memory_mib // 2))
+    workers = max(1, (memory_mib - heap_mib - DRIVER_MIB) // WORKER_MIB)
+    if workers < cores and "ActiveProcessorCount" not in configured:
+        cores = workers  # a container often limits the memory, but shows all cores of a large machine
+        settings["spark.driver.defaultJavaOptions"] += f" -XX:ActiveProcessorCount={cores}"
     if not re.search(r"-XX:\+Use\w+GC", configured):  # Java refuses a second collector
         collector = "Serial" if cores <= SERIAL_CORES_MAX else "Parallel"
         settings["spark.driver.defaultJavaOptions"] += f" -XX:+Use{collector}GC"
     if not re.search(r"(?i)driver[-._]memory", configured):
-        heap_mib = max(2 * HEAP_MIB_PER_CORE, min(cores * HEAP_MIB_PER_CORE, memory_mib // 2))
         settings["spark.driver.memory"] = f"{heap_mib}m"
     return settings
 

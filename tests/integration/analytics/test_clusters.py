@@ -58,8 +58,7 @@ def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
     monkeypatch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
     monkeypatch.setenv("SPARK_DAEMON_JAVA_OPTS", f"{FAST_JAVA} -Dspark.master.rest.enabled=false")
     monkeypatch.setenv("PYSPARK_PYTHON", sys.executable)
-    if home := java_home(os.environ, tmp_path):
-        monkeypatch.setenv("JAVA_HOME", home)
+    monkeypatch.setenv("JAVA_HOME", java_home(os.environ, tmp_path))
 
     with ExitStack() as servers:
 

@@ -57,9 +57,8 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     submit = Path(sys.executable).with_name("spark-submit")
     command = [submit, "--master", "local[1]", "--driver-java-options", FAST_JAVA, cli.__file__]
     command += ["--logs", tmp_path / "logs", "--out", tmp_path / "out"]
-    home = java_home(os.environ, tmp_path)
     environment = {**os.environ, "PATH": f"{submit.parent}:{os.environ['PATH']}"}
-    environment |= {"JAVA_HOME": home} if home else {}
+    environment["JAVA_HOME"] = java_home(os.environ, tmp_path)
     done = subprocess.run(
         [*map(str, command), "--date", DAY], capture_output=True, text=True, timeout=480, env=environment
     )

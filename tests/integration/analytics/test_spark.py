@@ -23,7 +23,7 @@ import pytest
 from roamcast.analytics import spark as api
 from roamcast.analytics.checks.report import SCHEMAS
 from roamcast.analytics.engines.interface import Engine, EngineError
-from roamcast.analytics.engines.spark import tuning
+from roamcast.analytics.engines.spark import java, tuning
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from roamcast.analytics.engines.spark.settings import configured
 from roamcast.analytics.engines.spark.tuning import CONSTRAINTS, SMALL_ROWS
@@ -211,10 +211,10 @@ def test_an_untidy_folder_is_read_as_the_local_engine_reads_it(spark: SparkEngin
 
 
 def test_a_file_system_that_only_hadoop_has(spark: SparkEngine, tmp_path: Path) -> None:
-    logs = untidy(tmp_path / "logs")
+    logs = untidy(tmp_path / "my lögs")
     (logs / "_restored" / "keys.json").write_text("0123456789")
-    spark.session._jsc.hadoopConfiguration().set("fs.viewfs.mounttable.site.link./all", f"file:{tmp_path}")
-    url = "viewfs://site/all/logs"
+    spark.session._jsc.hadoopConfiguration().set("fs.viewfs.mounttable.site.link./all", tmp_path.as_uri())
+    url = "viewfs://site/all/my lögs"
     settings = spark.session.sql("SET").collect()
     assert repr(read(spark, url)) == repr(read(engine(), str(logs))).replace(str(logs), url)
     assert list(LogFolder(spark, url).key_files(4)) == [("_restored/keys.json", b"0123")]
@@ -254,6 +254,17 @@ def test_a_task_that_fails_is_one_line(spark: SparkEngine) -> None:
     with pytest.raises(EngineError) as raised:
         spark.generate("failures", 1, fails, NUMBERS)
     assert "a bug in a task" in str(raised.value) and "\n" not in str(raised.value)
+
+
+def test_a_failure_on_too_new_a_java_names_the_one_to_install(
+    spark: SparkEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(java, "VERSIONS", {(3, 5): java.Versions(6, 7, advised=7)})
+    with pytest.raises(EngineError, match=r"no_table.*; Java \d+ is too new: .* needs Java 6 to 7\. Install Java 7 "):
+        spark.rows("SELECT * FROM no_table")
+    monkeypatch.setattr(java, "VERSIONS", {(3, 5): java.Versions(6, 99, advised=7)})
+    with pytest.raises(EngineError, match=r"no_table(?!.*too new)"):
+        spark.rows("SELECT * FROM no_table")
 
 
 def test_unusable_locations_are_refused(spark: SparkEngine, tmp_path: Path) -> None:
@@ -317,5 +328,5 @@ def test_with_the_packaged_java_and_another_python_first(tmp_path: Path) -> None
 def test_what_keeps_spark_from_starting_is_one_line(tmp_path: Path) -> None:
     reason = alone(tmp_path, master="nonsense")
     assert reason.startswith("EngineError: Spark does not start on master nonsense: Master must") and "\n" not in reason
-    reason = alone(tmp_path, JAVA_HOME=str(tmp_path))
+    reason = alone(tmp_path, JAVA_HOME=str(tmp_path), JAVA_TOOL_OPTIONS="-XX:+NoJavaHasThis")
     assert reason.startswith(f"EngineError: JAVA_HOME={tmp_path} is no Java that starts") and "\n" not in reason

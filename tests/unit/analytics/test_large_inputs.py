@@ -1,6 +1,7 @@
 """The storage and the settings that only large nights use."""
 
 import random
+import re
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -50,7 +51,7 @@ def test_a_repeated_task_replaces_its_part_and_a_failed_one_adds_nothing(tmp_pat
 
     def batches(fails=False):
         for event, values in ((1, [1, 2]), (2, [3]), (1, [4])):
-            yield pa.record_batch({"value": values, "event": [event] * len(values)})
+            yield pa.RecordBatch.from_pydict({"value": values, "event": [event] * len(values)})
         if fails:
             raise MemoryError
 
@@ -85,12 +86,22 @@ def test_only_a_run_that_is_known_to_be_short_does_without_the_optimising_compil
 
 @pytest.mark.parametrize(
     ("cores", "memory_mib", "heap", "collector"),
-    [(1, 1_024, "1024m", "Serial"), (16, 65_536, "8192m", "Parallel"), (64, 8_192, "4096m", "Parallel")],
+    [(1, 2_048, "1024m", "Serial"), (16, 65_536, "8192m", "Parallel"), (64, 8_192, "4096m", "Parallel")],
 )
 def test_the_heap_grows_with_the_cores(cores, memory_mib, heap, collector):
     settings = tuning.on_one_machine("", cores, memory_mib)
     assert settings["spark.driver.memory"] == heap
     assert f"Use{collector}GC" in settings["spark.driver.defaultJavaOptions"]
+
+
+@pytest.mark.parametrize(
+    ("cores", "memory_mib", "heap", "threads"),
+    [(2, 1_536, "768m", ["1"]), (64, 2_048, "1024m", ["1"]), (64, 8_192, "4096m", ["13"]), (8, 8_192, "4096m", [])],
+)
+def test_the_heap_and_the_python_workers_fit_the_memory(cores, memory_mib, heap, threads):
+    settings = tuning.on_one_machine("", cores, memory_mib)
+    assert settings["spark.driver.memory"] == heap
+    assert re.findall(r"ActiveProcessorCount=(\d+)", settings["spark.driver.defaultJavaOptions"]) == threads
 
 
 @pytest.mark.parametrize("memory", ["--driver-memory 2g", "spark.driver.memory 2g", "SPARK_DRIVER_MEMORY=2g"])
@@ -103,12 +114,21 @@ def test_the_users_heap_and_garbage_collector_are_kept(memory):
 def test_a_statement_gets_more_memory_if_it_cannot_spill(monkeypatch):
     unspillable = "SELECT size(collect_list(range)) AS count FROM range(3000000)"
     limit = "SELECT current_setting('memory_limit') AS value"
-    monkeypatch.setattr(local, "MEMORY_LIMITS", ("4MB", "8MB", "256MB"))
+    monkeypatch.setattr(local, "MEMORY_LIMITS_MB", (4, 8, 256))
     with LocalEngine() as engine:
         before = engine.rows(limit)
         assert engine.rows(unspillable) == [{"count": 3_000_000}]
         assert engine.rows(limit) == before
 
-        monkeypatch.setattr(local, "MEMORY_LIMITS", ("4MB", "8MB"))
-        with pytest.raises(EngineError, match=r"ran out of memory .* use --engine spark"):
-            engine.rows(unspillable)
+    monkeypatch.setattr(local, "memory_limit", lambda: 32_000_000)  # the container has no room for the last limit
+    with LocalEngine() as engine, pytest.raises(EngineError, match=r"ran out of memory .* use --engine spark"):
+        engine.rows(unspillable)
+
+
+@pytest.mark.parametrize(
+    ("container", "limit"), [(None, "488.2 MiB"), (2 << 30, "488.2 MiB"), (6 * 10**8, "190.7 MiB")]
+)
+def test_the_local_engine_spills_within_a_containers_memory(monkeypatch, container, limit):
+    monkeypatch.setattr(local, "memory_limit", lambda: container)
+    with LocalEngine() as engine:
+        assert engine.rows("SELECT current_setting('memory_limit') AS value") == [{"value": limit}]
