@@ -16,6 +16,7 @@ import traceback
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from importlib.metadata import version
+from importlib.util import find_spec
 from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn
@@ -39,6 +40,11 @@ DESCRIPTION = """\
 Check one day of station delivery logs, and any agent journals, for lost, duplicated
 and reordered messages. Each finding names the messages, the host, the stations and
 the log positions. Earlier provisional days are audited again if more logs have arrived.
+"""
+
+TABLES = """\
+The tables for queries, including that of deliveries, go to OUT/warehouse by default.
+None of these options changes the checks or the report's figures.
 """
 
 EPILOG = """\
@@ -88,19 +94,25 @@ def parser() -> argparse.ArgumentParser:
     add("--keys", type=Path, metavar="FILE", help="trust only the keys in FILE, written by `mss-station logs keys`")
     add("--staging", metavar="DIR", help="directory for intermediate tables (default: OUT/.staging, or the executors)")
     add("--metrics", type=Path, metavar="FILE", help="also write OUT/metrics.prom to this local file, for Prometheus")
+    add("--explain", action="store_true", help="print the SQL, the rows and the seconds of each step to stderr")
+    add = result.add_argument_group("tables", TABLES).add_argument
     add(
         "--no-delivery-rows",
         action="store_true",
-        help="write no rows to OUT/warehouse/deliveries, unless the day has some; checks and figures are the same",
+        help="leave the table of deliveries, OUT/warehouse/deliveries, empty to save space, unless the day has rows",
     )
-    add("--deliveries", action="store_true", help="also export every delivery by log position to OUT/deliveries")
-    add("--explain", action="store_true", help="print the SQL, the rows and the seconds of each step to stderr")
+    add(
+        "--deliveries",
+        action="store_true",
+        help="for debugging, also export raw deliveries by log position to OUT/deliveries; queries do not need this",
+    )
     add(
         "--tables",
         type=choice_argument(kept_tables.CHOICES),
         choices=kept_tables.CHOICES,
         default="all",
-        help="working tables to keep in OUT/DATE/tables; --host and --message need `timelines` or `all` (default)",
+        help="the audit's own working tables to keep in OUT/DATE/tables, which does not affect OUT/warehouse; "
+        "--host and --message need `timelines` or `all` (default)",
     )
     add = result.add_mutually_exclusive_group().add_argument
     add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
@@ -118,7 +130,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except UnsupportedLocation as error:
         return _fail(str(error), USAGE_ERROR)
     except ImportError as error:  # the dependencies are imported on first use
-        return _fail(f"a dependency is missing ({error}); {how_to_install('audit')}")
+        return _fail(_describe_missing(error))
     except KeyboardInterrupt:
         return _fail("stopped", 130)
     except SystemExit:
@@ -289,6 +301,18 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename}: {error.strerror}"
     return str(error)
+
+
+def _describe_missing(error: ImportError) -> str:
+    """Return a remedy that puts no second Spark beside an existing one."""
+    if not isinstance(error, ModuleNotFoundError):  # pyarrow, for one, does not tell pip which numpy it needs
+        return (
+            f"the installed libraries do not work together ({error}); "
+            "upgrade the one that is too old, or install the audit in a new virtual environment"
+        )
+    if error.name == "duckdb":
+        return "--engine local, --host and --message need DuckDB, which is not installed; run: pip install duckdb"
+    return f"a dependency is missing ({error}); {how_to_install('audit-cluster' if find_spec('pyspark') else 'audit')}"
 
 
 def _describe_unexpected(error: BaseException) -> str:
