@@ -18,7 +18,8 @@ _close: Callable[[int], object]
 try:
     import ctypes
 
-    _close = ctypes.pythonapi["close"]  # the C library's; unlike `os.close`, this keeps the interpreter's lock
+    # The C library's. `os.close` releases the interpreter's lock, and gevent postpones it for ever in our threads.
+    _close = ctypes.pythonapi["close"]
 except (ImportError, AttributeError):  # as on Windows, whose sockets are not descriptors
     _close = os.close
 
@@ -31,7 +32,7 @@ def explain(error: Exception) -> str:
 def require_free(count: int) -> None:
     """Raise OSError unless the process can open `count` more descriptors now."""
     for descriptor in _reserve(count):
-        os.close(descriptor)
+        _close(descriptor)
 
 
 def call_with_free(count: int, call: Callable[[], T]) -> T:
@@ -53,6 +54,6 @@ def _reserve(count: int) -> list[int]:
     except OSError as error:
         if error.errno in OUT_OF_FILES:  # a sandbox without the null device must not keep the caller from trying
             for descriptor in reserved:
-                os.close(descriptor)
+                _close(descriptor)
             raise OSError(error.errno, error.strerror) from None
     return reserved

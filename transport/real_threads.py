@@ -14,7 +14,7 @@ def check_real_threads(user: str) -> None:
     """
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     if gevent is not None and gevent.is_module_patched("threading"):
-        library, remedy = "gevent", "call monkey.patch_all(thread=False)"
+        library, remedy = "gevent", "call monkey.patch_all(thread=False, select=False)"
     elif eventlet is not None and eventlet.is_monkey_patched("thread"):
         library, remedy = "eventlet", "call monkey_patch(thread=False)"
     else:
