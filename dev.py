@@ -384,7 +384,7 @@ def plan_tests(options: list[str]) -> TestPlan:
         usage="%(prog)s [--full | --long | -e NAME] [PATH ...] [OPTIONS of tox] [-- OPTIONS of pytest]",
         description="Run the quick tier of tests, which takes 3 to 6 minutes on two cores.",
         epilog="A folder, such as tests/unit/analytics, limits the run to the tier's tests there. "
-        "Without --full, a named file runs whole. A named test always runs.",
+        "Without --full, a file or pytest's -k selects from all tiers. A named test always runs.",
         allow_abbrev=False,
     )
     choice = parser.add_mutually_exclusive_group()
@@ -402,7 +402,7 @@ def plan_tests(options: list[str]) -> TestPlan:
     tier = "long" if chosen.long else "full" if chosen.full else "quick"
     environments = ",".join(chosen.e or ["tiers" if for_pytest else TOX_ENVIRONMENTS[tier]])
     if tier != "quick" and not for_pytest:
-        if sys.version_info[:2] == PYTHON_MIN:
+        if sys.version_info[:2] == PYTHON_MIN or os.environ.get("ROAMCAST_TOOLS") == "required":
             environments += ",lowest"
         else:
             report("the lowest versions of the dependencies need Python 3.11, and are left out; see `-e lowest`")

@@ -73,8 +73,9 @@ def choose(config: pytest.Config) -> Choice:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     choice = session.config.stash[CHOICE] = choose(session.config)
-    # A named case may be one of the repetitions that only the long tier generates.
-    tiers.selected[:] = tiers.TIERS if choice.named and not session.config.getoption("--tier") else choice.tiers
+    # A named file or case may include repetitions that only the long tier generates.
+    needs_all_cases = any(not session.config.getoption("--tier") or "[" in test for _, test in choice.named)
+    tiers.selected[:] = tiers.TIERS if needs_all_cases else choice.tiers
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

@@ -78,6 +78,7 @@ def test_the_nearest_mark_or_else_the_folder_decides_the_tier(run_pytest, option
         ("tests/unit tests/integration/test_b.py", {"test_unit", "test_process"}),
         ("tests tests/integration/test_b.py", {*QUICK, "test_process"}),
         ("tests/integration/test_c.py::test_sample[1]", {"test_sample[1]"}),
+        ("--tier=full tests/integration/test_c.py::test_sample[1]", {"test_sample[1]"}),
         ("--tier=quick tests/integration/test_c.py", {"test_table[a]"}),
         ("--tier=quick tests/integration/test_b.py::test_process", {"test_process"}),
         ("--tier=full tests/integration/test_c.py::test_table", {"test_table[a]", "test_table[b]", "test_table[c]"}),
