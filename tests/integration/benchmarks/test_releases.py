@@ -13,9 +13,9 @@ def test_every_version_is_measured(tmp_path, monkeypatch):
     results = run.measure(tmp_path, quick_plan(()), ["round-trip", "restart"], 2)
     for case, figure in (("round-trip", "p50_ms"), ("restart", "cpu_s")):
         versions = results["cases"][case]["versions"]
-        assert list(versions) == ["0.2.0", "0.4.0", "current"]
+        assert list(versions) == ["0.2.0", "0.5.0", "current"]
         assert all(min(each["figures"][figure]["rounds"]) > 0 for each in versions.values())
-    for release in ("0.2.0", "0.4.0"):
+    for release in ("0.2.0", "0.5.0"):
         for module in ("mh_agent/__pycache__/agent", "mss_station/__pycache__/station"):
             assert list((tmp_path / release / "roamcast").glob(f"{module}.*.pyc")), f"{release} did not run"
     assert run.passed(results) and "p50 ms" in tables.report(results)
