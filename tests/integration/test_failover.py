@@ -93,7 +93,6 @@ def finish(bench: Bench, verdicts: tuple[str, ...] = ("clean",)) -> None:
     assert VERDICTS[code] in verdicts
 
 
-@pytest.mark.quick
 def test_hosts_continue_while_their_station_is_dead(make_bench: Callable[..., Bench]) -> None:
     """The sleeper gets its backlog from a survivor's disk. Both hosts move back when the station returns."""
     bench = begin(make_bench)

@@ -15,8 +15,6 @@ from roamcast import middleware
 from tests.mutation.harness import compile_mutants, mutated
 from tests.mutation.patches import AREAS, MUTANTS
 
-pytestmark = pytest.mark.quick
-
 
 def instructions(code: CodeType) -> Iterator[dis.Instruction]:
     """Yield the instructions of `code` and of the functions and comprehensions nested in it."""

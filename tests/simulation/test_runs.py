@@ -37,7 +37,7 @@ def no_real_world(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(random, name, forbidden)
 
 
-@pytest.mark.quick("mixed", "group", "topics")
+@pytest.mark.quick("mixed", "group", "topics", "failover")
 @pytest.mark.usefixtures("no_real_world")
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_guarantees_hold(scenario: str) -> None:

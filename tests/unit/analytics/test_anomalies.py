@@ -32,7 +32,7 @@ def test_the_correct_history_is_clean_by_its_journals() -> None:
     assert report.verdict == CLEAN and not not_clean(report)
 
 
-@pytest.mark.quick("missing", "duplicate", "causal")
+@pytest.mark.quick("causal")
 @pytest.mark.parametrize("name", CASES)
 def test_one_thing_is_wrong(name: str) -> None:
     case = CASES[name]

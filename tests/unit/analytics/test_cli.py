@@ -53,7 +53,6 @@ def report(logs: Path, day: str = DAY) -> dict[str, object]:
     return found
 
 
-@pytest.mark.quick
 def test_a_clean_day(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(logs, "--date", DAY) == 0
     printed = capsys.readouterr().out

@@ -173,7 +173,6 @@ def test_overlapping_subscriptions_deliver_once_and_are_clean(journals: tuple[in
     assert deliveries(report) == 3 + 5 + 3  # ann's changes; hers in the family; 1:7
 
 
-@pytest.mark.quick("not subscribed, by a spool", "withheld")
 @pytest.mark.full(
     "withheld, by its journal",
     "before its SUB",

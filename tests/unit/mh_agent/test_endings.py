@@ -17,6 +17,8 @@ from roamcast.mh_agent.state.file import MAGIC
 from roamcast.middleware.model.host_frames import Ack, Data, Hello
 from tests.unit.mh_agent.stores import MinimalStore
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.parametrize("content", [MAGIC + bytes(50), b"something else"])
 def test_damaged_state_is_not_locked_by_the_agent_that_refused_it(make_agent, credential, content):
@@ -76,7 +78,6 @@ with Agent(sys.argv[1]) as agent:
 """
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("times", ["once", "again"])
 def test_interrupt_ends_the_program_by_one_traceback(credential, station, times):
     """Also if a second interrupt hits the wait for the agent's thread."""

@@ -12,6 +12,8 @@ import zmq
 from roamcast.mh_agent import StateError
 from roamcast.transport.sockets.monitor import Monitor
 
+pytestmark = pytest.mark.full
+
 PROGRAM = """
 import os, sys
 from roamcast.mh_agent import Agent

@@ -18,6 +18,8 @@ from roamcast.middleware.mobile_host.key_table import ROW
 from roamcast.middleware.mobile_host.optional_facts import Keyed
 from roamcast.middleware.model.host_frames import Data, Uack
 
+pytestmark = pytest.mark.full
+
 
 class Volume:
     """A folder whose files take at most `size` bytes."""

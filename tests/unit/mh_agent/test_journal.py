@@ -21,6 +21,8 @@ from roamcast.transport.segment.files import FolderInUse
 from tests.support.waiting import until
 from tests.unit.mh_agent.journals import delivery_at, recorded, segments
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def journal(tmp_path) -> Path:

@@ -16,6 +16,8 @@ from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, KeyFileError, Ou
 from roamcast.mh_agent.cli import main
 from roamcast.middleware.model.host_frames import Hello
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.parametrize("form", [str, str.encode, lambda text: bytearray(text, "utf-8-sig")])
 def test_a_credential_from_memory(credential, station, tmp_path, form):

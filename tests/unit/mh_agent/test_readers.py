@@ -22,6 +22,8 @@ from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host import parking
 from roamcast.middleware.mobile_host.state import Parked
 
+pytestmark = pytest.mark.full
+
 
 @contextlib.contextmanager
 def busy_reader(agent):

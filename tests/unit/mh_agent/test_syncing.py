@@ -20,6 +20,8 @@ from tests.support.waiting import until
 from tests.unit.mh_agent.stores import Gate, GatedStore
 from tests.unit.mh_agent.sync_faults import BODIES, behind_a_sync, fail_the_sync_after_the_next
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def store():

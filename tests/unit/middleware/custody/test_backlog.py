@@ -23,6 +23,8 @@ from tests.unit.middleware.conftest import record_ticks
 from tests.unit.middleware.custody.on_topics import TOPIC, UNSUB, subscribe
 from tests.unit.middleware.fake_host import GAP
 
+pytestmark = pytest.mark.full
+
 
 def numbered(count: int) -> list[bytes]:
     return [b"%d" % i for i in range(count)]
@@ -306,7 +308,6 @@ def test_the_progress_of_many_hosts_is_published_over_several_ticks(net, many):
     assert not net.rows
 
 
-@pytest.mark.full
 @pytest.mark.rules("no_read_budget", slots=(1,), window_entries=20)
 def test_many_absent_hosts_cost_no_writes_and_return_over_several_ticks(net, many):
     w, *absent = many

@@ -13,6 +13,8 @@ from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.writes import PlaceRow, PutHost, PutHostState
 from tests.unit.middleware.incarnations import newest
 
+pytestmark = pytest.mark.full
+
 
 def revive(net) -> None:
     for slot in net.slots:
@@ -95,13 +97,11 @@ def crash_everywhere(make_net, slot: int, mutants: tuple[str, ...] = ()) -> int:
     raise AssertionError("the scenario does not end")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("slot", [1, 2])
 def test_a_crash_before_any_effect_loses_and_duplicates_nothing(make_net, slot):
     assert crash_everywhere(make_net, slot) > 30
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("mutant", "slot"), [("evict_split", 1), ("save:open", 2)])
 def test_a_missing_durable_write_is_detected(make_net, mutant, slot):
     with pytest.raises((AssertionError, InvariantError)):

@@ -9,6 +9,8 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch
 from tests.unit.middleware.fake_host import GAP
 
+pytestmark = pytest.mark.full
+
 EXPIRY = {"away_max": 20 * SECOND, "clock_settle": SECOND, "spool_grace": 2 * SECOND}
 
 

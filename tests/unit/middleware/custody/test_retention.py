@@ -10,6 +10,8 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import stored_rows
 from roamcast.middleware.simulator.engine.items import decode_item
 
+pytestmark = pytest.mark.full
+
 HOUR = 3_600 * SECOND
 SLOW = {"heartbeat": 600 * SECOND, "down_after": 1_800 * SECOND, "away_max": 10 * HOUR}
 

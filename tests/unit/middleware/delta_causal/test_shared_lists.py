@@ -15,6 +15,8 @@ import pytest
 
 from roamcast.middleware.delta_causal.messages import Deliver, LiveMessage
 
+pytestmark = pytest.mark.full
+
 DELTA, N, ALL = 40, 5, -1
 """`ALL` is the key of the list for destinations that were never addressed separately."""
 
@@ -155,7 +157,6 @@ def lockstep(group, seed: int, broadcasts: float, limit: int | None, strict: boo
     return deliveries, split
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("limit", [0, 1, 2, 4, None])
 def test_tags_and_deliveries_are_those_of_a_list_for_each_destination(group, limit):
     totals = [lockstep(group, seed, 0.5, limit, False) for seed in range(16)]

@@ -8,6 +8,8 @@ from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def eight(make_group):

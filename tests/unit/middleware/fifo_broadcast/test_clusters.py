@@ -14,6 +14,8 @@ from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import Beyond, Claims, DataBatch, Nack
 from roamcast.middleware.model.view import Ending, View
 
+pytestmark = pytest.mark.full
+
 if TYPE_CHECKING:
     from tests.unit.middleware.fifo_broadcast.conftest import Group
 
@@ -43,7 +45,6 @@ def is_rows(frame: object, origin: int) -> bool:
     return isinstance(frame, DataBatch) and frame.origin == origin
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("name", SHAPES)
 def test_an_entry_is_stable_only_once_every_station_has_it(make_group: Make, name: str) -> None:
     layout, count = SHAPES[name]

@@ -13,6 +13,8 @@ from roamcast.middleware.model.config_records import LanImage
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.simulator.nodes.lan import copy_image, membership, membership_key
 
+pytestmark = pytest.mark.full
+
 
 def test_a_removed_node_returns_without_knowing_of_its_removal(lan):
     lan.put("c", "k", b"1")

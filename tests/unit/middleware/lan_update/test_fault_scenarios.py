@@ -18,6 +18,8 @@ from roamcast.middleware.simulator.nodes.lan import copy_image
 from roamcast.middleware.simulator.scenarios.lan.options import draw_lan
 from roamcast.middleware.simulator.scenarios.lan.run import LanRun
 
+pytestmark = pytest.mark.full
+
 
 @pytest.mark.parametrize("seed", range(6))
 def test_an_update_crosses_two_relays_with_minimal_overlaps(seed):
@@ -228,7 +230,6 @@ def windows_needed(make_lan: Any, packets: int) -> list[int]:
     return progress
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("packets", "most"), [(6, 9), (4, 13), (3, 18), (2, 25)])
 def test_many_keys_of_one_bucket_cross_in_several_short_overlaps(make_lan, packets, most):
     progress = windows_needed(make_lan, packets)

@@ -11,6 +11,8 @@ from roamcast.middleware.simulator.nodes.lan import membership, membership_key
 from tests.unit.calls import counting_lines
 from tests.unit.middleware.lan_update.conftest import Lan
 
+pytestmark = pytest.mark.full
+
 KEYS = 2_000
 VERSIONS_MAX = 20
 

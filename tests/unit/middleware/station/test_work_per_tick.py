@@ -14,6 +14,8 @@ from roamcast.middleware.simulator.campaign import TABLE
 from tests.unit.calls import counting_lines
 from tests.unit.middleware.conftest import Net, record_ticks
 
+pytestmark = pytest.mark.full
+
 FEW, MANY = 12, 120
 STEPS = 2
 

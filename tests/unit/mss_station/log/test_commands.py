@@ -21,6 +21,8 @@ from roamcast.transport.segment.reader import read_header
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.segment_files import encode, write
 
+pytestmark = pytest.mark.full
+
 Run = Callable[..., tuple[int, Any, str]]
 
 

@@ -27,6 +27,8 @@ from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_
 from tests.unit.mss_station.store.images import in_use
 from tests.unit.mss_station.store.tampering import edit
 
+pytestmark = pytest.mark.full
+
 HILL = Version(1_000_007, 3, "hill", 0xF00D_F00D_F00D_F00D)
 DALE = Version(1_000_008, 0, "dale", 5)
 LIVE = Entry("revoked/anna/k1", HILL, b"\xa1aa\x01", None, b"s" * 64)
@@ -82,7 +84,6 @@ def test_a_changed_value_is_detected(directory: Path, identity: StationIdentity,
             store.load()
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("column", [*COLUMNS["lan_history"].split(), "checksum"])
 @pytest.mark.parametrize("entry", [LIVE, DELETED], ids=["live", "deleted"])
 @pytest.mark.parametrize("has_entry", [True, False])
