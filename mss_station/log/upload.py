@@ -229,6 +229,7 @@ def _put(system: Any, data: bytes, target: str) -> None:
 
 def _put_object(system: Any, data: bytes, target: str) -> None:
     system.pipe_file(target, data)
+    system.invalidate_cache()  # older versions of s3fs would keep the listing from before the write
     if target.endswith(f"/{KEYS_NAME}"):  # a concurrent upload may replace it, and the next one writes it again
         return
     try:
