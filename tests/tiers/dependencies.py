@@ -65,6 +65,7 @@ def install(extras: Sequence[str], *, lowest: bool = False) -> None:
                 # PySpark is published as source. Making its wheel takes a core about as long as all other packages.
                 build = [sys.executable, "-m", "pip", "wheel", "--progress-bar=off", "--no-deps", "pyspark"]
                 build += ["-c", str(pins), "-w", scratch]
+                build += ["--config-settings=--build-option=--compression=stored"]  # its JARs are compressed already
                 building = pool.submit(dev.run_step, build, "Cannot make a wheel of PySpark.")
                 dev.pip_install(sys.executable, what, [*options, *others])
                 building.result()

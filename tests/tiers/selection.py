@@ -32,6 +32,7 @@ COSTLY_FOLDERS = (
     "tests/unit/costs/",
     "tests/unit/examples/",
     "tests/unit/middleware/failover/",
+    "tests/unit/middleware/membership/",
     "tests/unit/mss_station/cli/",
 )
 """Their tests run processes, audits, simulations or whole groups, and are `full` unless marked. Others are `quick`."""
