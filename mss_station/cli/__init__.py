@@ -8,7 +8,6 @@ from typing import Final
 
 from roamcast.mss_station.cli.overview import top_parser
 from roamcast.mss_station.system.supported import POSIX_NEEDED, is_posix
-from roamcast.transport.extras import how_to_install
 from roamcast.transport.signal_handlers import restoring_handlers
 
 COULD_NOT_RUN: Final = 3
@@ -32,6 +31,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         with restoring_handlers():
             return execute(arguments)
     except ModuleNotFoundError as error:
+        from roamcast.transport.extras import how_to_install  # not at the top, so that short commands start quickly
+
         needs_backend = BACKEND_COMMANDS.intersection(arguments[:1]) or (error.name or "").startswith(BACKEND_MODULES)
         extra = "backend" if needs_backend else "station"
         print(f"mss-station: a dependency is missing ({error}); {how_to_install(extra)}", file=sys.stderr)
