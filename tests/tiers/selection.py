@@ -66,9 +66,11 @@ def choose(config: pytest.Config) -> Choice:
         return Choice(tiers.TIERS if "all" in given else given, [(path, test) for path, test in paths if test])
     # An expression such as "not spark" leaves tests out, and names none.
     searches = any(text and not re.match(r"\W*not\b", text) for text in (config.option.keyword, config.option.markexpr))
-    repeats = config.getoption("lf", False) and config.cache.get("cache/lastfailed", {})
-    if searches or repeats or config.getoption("--agent", None):
+    if searches or config.getoption("--agent", None):
         return Choice(tiers.TIERS, [])
+    if config.getoption("lf", False):
+        failures = (name.partition("::") for name in config.cache.get("cache/lastfailed", {}))
+        paths += [(config.rootpath / path, test) for path, _, test in failures]
     return Choice(["quick"], [(path, test) for path, test in paths if path.is_file()])
 
 

@@ -45,7 +45,8 @@ def run_pytest(root, tmp_path):
     """A function that runs pytest with our plugins on the given files, and returns its output and results."""
 
     def run(files, *options):
-        for name, text in {"pytest.ini": "", **files}.items():
+        settings = "[pytest]\ncache_dir = .cache"  # under tox, all runs would share one cache
+        for name, text in {"pytest.ini": settings, **files}.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name).write_text(text)
         plugins = ["-p", "tests.tiers.selection", "-p", "pytest_instafail", *runner.REPORTING]
@@ -94,6 +95,13 @@ def test_the_last_failure_is_repeated_whatever_its_tier(run_pytest):
     run_pytest(SUITE | {"tests/integration/test_b.py": "def test_process(): assert False"}, "--tier=full")
     output, results = run_pytest(SUITE, "--last-failed")
     assert [result.test for result in results] == ["test_process"], output
+
+
+@pytest.mark.full
+def test_the_failure_of_a_removed_test_starts_no_other_tier(run_pytest):
+    run_pytest(SUITE | {"tests/unit/test_a.py": "def test_removed(): assert False"})
+    output, results = run_pytest(SUITE, "--last-failed")
+    assert {result.test for result in results} == QUICK, output
 
 
 def test_a_named_test_runs_in_one_pass():
