@@ -21,7 +21,7 @@ from tests.tiers import TIERS, dependencies
 PASSES = {"quick": [("quick",)], "full": [("quick",), ("full",)], "long": [TIERS]}
 """The tiers of each pass through the stages."""
 FURTHER_EXTRAS = ("bench", "courier", "docs", "test", "types")
-"""What tests beyond the quick tier need. CI installs these after that tier, and so shows that it runs without them."""
+"""The extras for tests beyond the quick tier. CI installs them after that tier, which must run without them."""
 WITH_PROCESSES = ("tests/docs", "tests/conformance", "tests/compat", "tests/integration")
 REPORTING = ("-q", "-rfE", "--instafail", "--durations=5")
 BUILD_KOTLIN = (sys.executable, "-m", "tests.support.kotlin")

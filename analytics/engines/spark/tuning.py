@@ -68,10 +68,10 @@ HEAP_MIB_PER_CORE = 512
 """Spark also refuses to start with much less."""
 
 DRIVER_MIB = 768
-"""What the JVM needs beside its heap, together with the audit's own process."""
+"""The memory that the JVM needs beside its heap, together with the audit's own process."""
 
 WORKER_MIB = 256
-"""What the Python worker of one task needs."""
+"""The memory that the Python worker of one task needs."""
 
 EVENTS_PER_PARTITION = 625_000
 PARTITION_BYTES = "16m"
