@@ -16,6 +16,7 @@ from roamcast.mss_station import cli
 from roamcast.mss_station.testing import GroupError
 from roamcast.mss_station.testing.fork_server import Forked, ForkServer
 from tests.compat.releases import RELEASES
+from tests.support.machine_faults import run_with_faults
 from tests.support.release import prefer_to_installed
 
 COMMAND_S = 180
@@ -83,4 +84,4 @@ def _main(root: Path | None, prepare: Callable[[], None] | None, arguments: list
     assert root is None or Path(cli.__file__).is_relative_to(root), f"the code comes from {cli.__file__}"
     if prepare is not None:
         prepare()
-    return cli.main(arguments)
+    return run_with_faults(arguments)
