@@ -29,6 +29,8 @@ class CatchUpState:
     is_new: bool = False
     """Whether the station has never caught up since it joined."""
     is_provisional: IsProvisional = lambda kind, host, addressee: False
+    may_lag: bool = False
+    """Whether a peer responds. Its latest entries may be on their way, so a final decision needs a check first."""
 
     @property
     def is_settled(self) -> bool:
