@@ -40,7 +40,14 @@ from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.requests.handlers import CommandHandlers
 from roamcast.mss_station.requests.status import StatusReport
-from roamcast.mss_station.runtime.bootstrap import CurrentCore, LocalConfig, group_setting, open_store, record_start
+from roamcast.mss_station.runtime.bootstrap import (
+    CurrentCore,
+    LocalConfig,
+    group_setting,
+    load_store,
+    open_store,
+    record_start,
+)
 from roamcast.mss_station.runtime.commit import Committer
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
@@ -54,10 +61,14 @@ from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
+from roamcast.mss_station.services.peer_checks import PeerChecks
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.restatements import RestatementWriter
 from roamcast.mss_station.services.sponsor import Sponsor
+from roamcast.mss_station.services.subscription_sources import SubscriptionSources
 from roamcast.mss_station.services.superseded import SupersededEnrolments
+from roamcast.mss_station.services.topic_drafts import TopicDrafts, set_drafts_aside
+from roamcast.mss_station.services.unknown_keys import UnknownKeys
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import STORE_NAME, Store
@@ -88,6 +99,7 @@ class _State:
 
     store: Store
     starts: int
+    topic_drafts: dict[str, bytes]
     registry: ConfigRegistry
     invitations: Invitations
     peers_seen: PeersSeen
@@ -324,6 +336,8 @@ class Station:
         own = config.info
         was_copied = datadir.was_copied(self._path, STORE_NAME)
         opened = stack.enter_context(open_store(self._path, config))
+        if set_drafts_aside(opened):
+            opened = load_store(self._path, config, opened.store)
         store, image, registry = opened.store, opened.image, opened.registry
         check_membership(own, registry.own_record(), image.view)
         starts = record_start(opened, own.slot)
@@ -346,6 +360,7 @@ class Station:
             uploader.start()
             stack.callback(uploader.stop)
         return _State(
+            topic_drafts=image.topic_drafts,
             store=store,
             starts=starts,
             registry=registry,
@@ -366,7 +381,7 @@ class Station:
                 config=local.config,
                 host_keys=self._host_keys,
                 registry=registry,
-                is_invited=lambda key: state.invitations.admits(key, clock.wall()),
+                is_invited=lambda key: state.invitations.admits(key, (self._engine or clock).wall()),
                 loop=loop,
                 metrics=metrics,
             )
@@ -484,6 +499,10 @@ class Station:
         sponsor = Sponsor(local=local, registry=registry, engine=engine, invitations=state.invitations)
         mail_requests = MailRequestHandler(mail=mail, engine=engine, mailbox=self._mailbox)
         catching_up = CatchUpMonitor(registry=registry, engine=engine, metrics=metrics)
+        SubscriptionSources(registry=registry, engine=engine)
+        TopicDrafts(drafts=state.topic_drafts, registry=registry, engine=engine, metrics=metrics)
+        checks = PeerChecks(engine)
+        listeners.zap.postpones = UnknownKeys(registry=registry, engine=engine, checks=checks).postpones
         handover = ConfigHandover(registry=registry, engine=engine)
         SupersededEnrolments(registry=registry, engine=engine)
         Reconciler(
@@ -567,6 +586,7 @@ class Station:
             status=status,
             waiting=waiting,
             catching_up=catching_up,
+            checks=checks,
             handover=handover,
             holds=holds,
         )

@@ -1,8 +1,11 @@
-"""The messages of senders that a quota slows down, or that a hold stops.
+"""The messages of senders that a quota slows down, that a hold stops, or whose refusal waits for a check.
 
 They wait in memory, in order and unacknowledged, while the session's other frames pass. The agent keeps them in its
 outbox, so nothing is lost with the session or the station. Messages for which there is no room are ignored, and are
 requested again once the others have been accepted: a UACK that follows a WAIT makes every agent resend its outbox.
+
+A station may lag behind its peers, so it refuses a message only after a quick check that began after the message
+arrived (docs/internals/catching-up.md). One check covers all the messages that wait when it begins.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Data, Leave, Progress, TopicData, Wait
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Kind
 from roamcast.middleware.model.settings import MIB, MS, SECOND
+from roamcast.middleware.state.backpressure import CATCHING_UP
 from roamcast.middleware.state.quotas import BURST, HELD, HOLD, Quotas
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
@@ -34,6 +38,8 @@ HELD_INTERVAL = 500 * MS
 """The same during a hold, which can last long and concern many sessions."""
 KEEPALIVE = 2 * SECOND
 """The silence after which the agent is told that its messages are not stuck. It reports a stall after 3 s."""
+CHECK = "check"
+"""In place of a setting: the delay is caused by a check."""
 
 
 @dataclass(slots=True)
@@ -44,7 +50,7 @@ class _Queue:
     next_number: int
     """The sequence number that the next queued message must have."""
     setting: str
-    """The setting that causes the delay, or `HOLD`."""
+    """The setting that causes the delay, `HOLD` or `CHECK`."""
     answered_at: int
     """The monotonic time of the last frame that showed the host that its messages make progress."""
     messages: deque[Data | TopicData] = field(default_factory=deque)
@@ -54,13 +60,19 @@ class _Queue:
     """True if a message was ignored for lack of room, so that the host must resend its outbox."""
     leave: Leave | None = None
     """A LEAVE that has followed the messages."""
+    checked: int = 0
+    """The last sequence number that a finished check covers."""
+    awaits_check: bool = False
+    """True if the first message would be refused, and no finished check covers it."""
+    turn: int = 0
+    """The tie-breaker of the queue's next turn. Its other turns are void."""
 
 
 class SlowedSenders:
     """The queues of all slowed sessions at one station.
 
     Args:
-        accept: Handles a frame whose turn has come.
+        accept: Handles a frame whose turn has come, and is told whether a check covers it.
         acknowledge: Sends a session a UACK at the end of the tick.
     """
 
@@ -68,7 +80,7 @@ class SlowedSenders:
         self,
         station: StationState,
         quotas: Quotas,
-        accept: Callable[[HostSession, Data | TopicData | Leave], None],
+        accept: Callable[[HostSession, Data | TopicData | Leave, bool], None],
         acknowledge: Callable[[HostSession], None],
     ) -> None:
         self.station = station
@@ -79,8 +91,12 @@ class SlowedSenders:
         self._accept = accept
         self._acknowledge = acknowledge
         self._turns: list[tuple[int, int, _Queue]] = []
-        """A heap of (time, tie-breaker, queue), with one item for each queue."""
+        """A heap of (time, tie-breaker, queue)."""
         self._order = count()
+        self.needs_check = False
+        """Whether the driver must begin a check."""
+        self._checking: list[tuple[_Queue, int]] | None = None
+        """While a check is open, the queues that it covers, each with its last sequence number."""
 
     def holds(self, session: HostSession, frame: Data | TopicData) -> bool:
         """Take over a message that must wait, or that follows one. Return False if the caller must handle it now."""
@@ -105,6 +121,30 @@ class SlowedSenders:
             queue.has_overflowed = True
         return True
 
+    def await_check(self, session: HostSession, frame: Data | TopicData) -> None:
+        """Keep the host's next message, which would be refused, until a check covers it."""
+        if (queue := self._queue_of(session.channel)) is None:
+            queue = self.queues[session.channel] = _Queue(session, frame.number + 1, CHECK, self.station.now)
+            self._schedule(queue, self.station.now + KEEPALIVE)
+        queue.messages.appendleft(frame)
+        queue.size += len(frame.body) + MESSAGE_OVERHEAD
+        self.size += len(frame.body) + MESSAGE_OVERHEAD
+        queue.setting, queue.awaits_check = CHECK, True
+        self.needs_check = self._checking is None
+
+    def begin_check(self) -> None:
+        """Let the check that begins now cover all waiting messages. Call this only if `needs_check`."""
+        self._checking = [(queue, queue.next_number - 1) for queue in self.queues.values() if queue.awaits_check]
+        self.needs_check = False
+
+    def end_check(self) -> None:
+        """Give the sessions that have waited for the last check their turns."""
+        for queue, last in self._checking or ():
+            queue.checked, queue.awaits_check = last, False
+            self._set_turn(queue, self.station.now)
+        self._checking = None
+        self.needs_check = any(queue.awaits_check for queue in self.queues.values())
+
     def holds_leave(self, session: HostSession, frame: Leave) -> bool:
         """Take over a LEAVE that must not overtake waiting messages."""
         queue = self._queue_of(session.channel)
@@ -114,15 +154,17 @@ class SlowedSenders:
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time of the next turn, or None."""
+        if self.needs_check:
+            return self.station.now
         return self._turns[0][0] if self._turns else None
 
     def run_timers(self) -> None:
         """Give the sessions their turns, within the budget of one tick."""
         budget = MESSAGES_PER_TICK
         while self._turns and self._turns[0][0] <= self.station.now and budget > 0:
-            queue = heappop(self._turns)[2]
+            _, turn, queue = heappop(self._turns)
             budget -= 1
-            if self._queue_of(queue.session.channel) is queue:
+            if turn == queue.turn and self._queue_of(queue.session.channel) is queue:
                 budget -= self._release(queue, budget + 1)
                 if queue.session.channel in self.queues:
                     self._continue(queue)
@@ -134,7 +176,7 @@ class SlowedSenders:
         successors when the WAIT ends, and a queue that still existed would take them for duplicates.
         """
         for released in range(limit):
-            if not queue.messages:
+            if not queue.messages or queue.awaits_check:
                 return released
             if (setting := self._cause_of_delay(queue.session, queue.messages[0])) is not None:
                 queue.setting = setting
@@ -142,8 +184,10 @@ class SlowedSenders:
             frame = queue.messages.popleft()
             queue.size -= len(frame.body) + MESSAGE_OVERHEAD
             self.size -= len(frame.body) + MESSAGE_OVERHEAD
+            self._accept(queue.session, frame, frame.number <= queue.checked)
+            if queue.awaits_check:
+                return released
             queue.answered_at = self.station.now
-            self._accept(queue.session, frame)
             if self.station.registry.accepted(queue.session.host_id) < frame.number:
                 self._end(queue)
                 return released
@@ -154,10 +198,12 @@ class SlowedSenders:
         station = self.station
         session = queue.session
         refilled_at = self._quotas.refilled_at(session.host_id[0])
-        wait = Wait(HELD if queue.setting == HOLD else f"this host is slowed down by settings/{queue.setting}", 0, 0)
+        reasons = {HOLD: HELD, CHECK: CATCHING_UP}
+        wait = Wait(reasons.get(queue.setting, f"this host is slowed down by settings/{queue.setting}"), 0, 0)
         # A whole outbox is requested only when a whole burst of it can be accepted.
         if queue.messages or (queue.has_overflowed and refilled_at > station.now):
-            self._quotas.report(session.host_id[0], "slowed", queue.setting)
+            if queue.setting != CHECK:
+                self._quotas.report(session.host_id[0], "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
                 station.send_to_host(session.channel, Progress() if session.features.progress else wait)
@@ -168,12 +214,16 @@ class SlowedSenders:
             station.send_to_host(session.channel, wait)
             self._acknowledge(session)
         elif queue.leave is not None:
-            self._accept(session, queue.leave)
+            self._accept(session, queue.leave, False)
 
     def _schedule(self, queue: _Queue, due: int) -> None:
-        interval = HELD_INTERVAL if queue.setting == HOLD else INTERVAL
-        due = max(self.station.now + interval, min(due, queue.answered_at + KEEPALIVE))
-        heappush(self._turns, (due, next(self._order), queue))
+        is_held = queue.setting == HOLD or queue.awaits_check
+        interval = HELD_INTERVAL if is_held else 0 if queue.setting == CHECK and queue.messages else INTERVAL
+        self._set_turn(queue, max(self.station.now + interval, min(due, queue.answered_at + KEEPALIVE)))
+
+    def _set_turn(self, queue: _Queue, due: int) -> None:
+        queue.turn = next(self._order)
+        heappush(self._turns, (due, queue.turn, queue))
 
     def _cause_of_delay(self, session: HostSession, frame: Data | TopicData) -> str | None:
         kind = frame.kind if isinstance(frame, TopicData) else Kind.BROADCAST if frame.to is None else Kind.MAIL

@@ -87,6 +87,7 @@ FOREIGN_WILDCARDS = ("+", "#", ">")
 NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
 UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
+_REFUSALS = (Kind.REFUSED, Kind.NOSUB)
 
 
 def _no_such_topic(name: str) -> bytes:
@@ -341,14 +342,17 @@ class Uplink:
         if not (self.quotas.is_on or self.slowed.queues or is_change) or not self.slowed.holds(session, frame):
             self._data(session, frame)
 
-    def _accept_slowed(self, session: HostSession, frame: Data | TopicData | Leave) -> None:
+    def _accept_slowed(self, session: HostSession, frame: Data | TopicData | Leave, is_checked: bool) -> None:
         if isinstance(frame, Leave):
             self._leave(session)
         else:
-            self._data(session, frame)
+            self._data(session, frame, is_checked)
 
-    def _data(self, session: HostSession, frame: Data | TopicData) -> None:
-        """Turn the host's next message into a log entry. `delivered` acknowledges it."""
+    def _data(self, session: HostSession, frame: Data | TopicData, is_checked: bool = False) -> None:
+        """Turn the host's next message into a log entry. `delivered` acknowledges it.
+
+        `is_checked` is true if the station has asked its peers for their configuration since the message arrived.
+        """
         station, channel = self.station, session.channel
         if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.hold(session)
@@ -361,12 +365,19 @@ class Uplink:
         if not JOINED_AT <= frame.cursor <= self.places.sent_to(session):
             station.refuse(channel, "bad-number", f"DATA names position {frame.cursor}, which was never sent")
             return
+        if frame.lifetime and station.clock.is_in_doubt:
+            self.backpressure.hold(session)
+            return
         catch_up = station.catch_up
         is_subscribing = isinstance(frame, TopicData) and frame.kind is Kind.SUB
         # The refusal of a repeated SUB would end the subscription that a check may be about to save.
         awaits_check = is_subscribing and catch_up.is_settled and session.host_id[0] in self.subscriptions.denials
-        if awaits_check or (catch_up.is_behind and self._awaits_configuration(session, frame)):
+        if awaits_check:
             self.backpressure.hold(session)
+            return
+        needs_check = catch_up.may_lag and not is_checked
+        if catch_up.is_behind and self._awaits_configuration(session, frame):
+            self._postpone(session, frame, needs_check)
             return
         if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
             reason = f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
@@ -376,23 +387,30 @@ class Uplink:
         elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(session, frame)
         else:
-            kind, addressee, body = self._addressed(session, frame)
-        if catch_up.is_incomplete and is_subscribing and self._repeats_subscription(session, kind, addressee):
+            kind, addressee, body = self._addressed(session, frame, needs_check)
+        if is_subscribing and self._repeats_undecided(session, kind, addressee):
             kind, body = Kind.SUB, b""  # it stays as it is: in force, or paused
         elif catch_up.is_incomplete and catch_up.is_provisional(kind, session.host_id[0], addressee):
             kind, addressee = (Kind.NOSUB, addressee) if kind is Kind.SUB else (Kind.REFUSED, session.host_id[0])
             body = PROVISIONAL_PERMISSION.encode()
+        if needs_check and kind in _REFUSALS and self._awaits_configuration(session, frame):
+            self.slowed.await_check(session, frame)
+            return
         timestamp = self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0
         expires = self._expiry(session, frame) if frame.lifetime else 0
         if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
             kind = Kind.TOPIC  # with this station's timestamp, it would replace a newer retained message
         if self.quotas.is_on or kind is _RETAINED:
             host = session.host_id[0]
+            refusal = self.quotas.over_quota(session.host_id, kind, addressee, frame)
+            if refusal is not None and (needs_check or catch_up.is_behind):  # a higher limit may be on its way
+                if not needs_check:
+                    self.quotas.report(host, "slowed", refusal.setting)
+                self._postpone(session, frame, needs_check)
+                return
             self.quotas.charge(host, len(frame.body))
-            if (refusal := self.quotas.over_quota(session.host_id, kind, addressee, frame)) is not None:
-                if catch_up.is_behind:  # an exemption or a higher limit may be on its way
-                    self.backpressure.hold(session)
-                    return
+            if refusal is not None:
+                self.quotas.report(host, "refused", refusal.setting)
                 kind, addressee, body = Kind.REFUSED, host, refusal.reason.encode()
         station.registry.entered[session.host_id] = frame.number
         row = station.write_row(
@@ -406,9 +424,16 @@ class Uplink:
             timestamp=timestamp if kind in TOPIC_KINDS else 0,
             expires=expires if kind in MESSAGE_KINDS else 0,
         )
-        if session.features.early_rejection and kind in (Kind.REFUSED, Kind.NOSUB):
+        if session.features.early_rejection and kind in _REFUSALS:
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(channel, Rejected(session.epoch, frame.number, *row.id, body.decode()))
+
+    def _postpone(self, session: HostSession, frame: Data | TopicData, needs_check: bool) -> None:
+        """Let a message wait for a check or, if that has not helped, until the station is no longer behind."""
+        if needs_check:
+            self.slowed.await_check(session, frame)
+        else:
+            self.backpressure.hold(session)
 
     def _awaits_configuration(self, session: HostSession, frame: Data | TopicData) -> bool:
         """Return whether entries that have yet to arrive could reverse the decision about a message."""
@@ -419,7 +444,7 @@ class Uplink:
             return True
         if isinstance(frame, TopicData):
             kind, addressee, _ = self._on_topic(session, frame)
-            return kind in (Kind.REFUSED, Kind.NOSUB) or catch_up.is_provisional(kind, host, addressee)
+            return kind in _REFUSALS or catch_up.is_provisional(kind, host, addressee)
         senders = station.topics.senders
         if frame.to is None:
             return not senders.may_broadcast(host) or catch_up.is_provisional(Kind.BROADCAST, host, 0)
@@ -429,8 +454,11 @@ class Uplink:
         is_permitted = addressee and senders.may_send(host, addressee)
         return not is_permitted or catch_up.is_provisional(Kind.MAIL, host, addressee)
 
-    def _repeats_subscription(self, session: HostSession, kind: Kind, topic: int) -> bool:
-        return kind in (Kind.SUB, Kind.NOSUB) and session.channel in self.subscriptions.subscribers(topic)
+    def _repeats_undecided(self, session: HostSession, kind: Kind, topic: int) -> bool:
+        """Return whether a SUB repeats a subscription whose permission only an unreachable station may have."""
+        unexplained = self.subscriptions.unexplained.topics(session.host_id[0])
+        is_repeated = kind in (Kind.SUB, Kind.NOSUB) and session.channel in self.subscriptions.subscribers(topic)
+        return is_repeated and (self.station.catch_up.is_incomplete or topic in unexplained)
 
     def _expiry(self, session: HostSession, frame: Data | TopicData) -> int:
         """Return the UTC time at which a message with a lifetime expires."""
@@ -449,7 +477,7 @@ class Uplink:
             limit = self.live.skew.fastest_clock() + TIMESTAMP_LEAD
         return frame.timestamp if 0 < frame.timestamp <= limit else 0
 
-    def _addressed(self, session: HostSession, frame: Data) -> tuple[Kind, int, bytes]:
+    def _addressed(self, session: HostSession, frame: Data, needs_check: bool) -> tuple[Kind, int, bytes]:
         """Return (kind, addressee, body) of the entry for a broadcast or direct message, which may be a refusal."""
         station = self.station
         if frame.to == EXPIRED:
@@ -457,6 +485,8 @@ class Uplink:
         addressee = 0 if frame.to is None else station.numbers.get(frame.to, 0)
         refusal = self.quotas.forbidden(session.host_id[0], None if frame.to is None else addressee)
         if refusal is not None:
+            if not needs_check:
+                self.quotas.report(session.host_id[0], "refused", refusal.setting)
             return Kind.REFUSED, session.host_id[0], refusal.reason.encode()
         if frame.to is None:
             return Kind.BROADCAST, 0, frame.body

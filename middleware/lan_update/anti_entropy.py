@@ -1,16 +1,18 @@
 """Anti-entropy sessions: what a node still has to send to each peer, and the packets that carry it.
 
-At most one packet is in flight to each peer. Sessions queue keys, not entries, so a packet always carries the current
-versions. A peer that is not a known member is answered, and its session is then discarded.
+At most one packet is in flight to each peer. Sessions queue keys, not entries, so a packet carries the current
+versions, unless it continues a batch (`batches`). A peer that is not a known member is answered, and its session is
+then discarded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Any
 
+from roamcast.middleware.lan_update.batches import OutgoingBatch
 from roamcast.middleware.lan_update.effects import SendLan
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
@@ -71,6 +73,9 @@ class PeerSession:
     """The packet in flight."""
     urgent: dict[str, None] = field(default_factory=dict)
     """The keys of inquiries, whose entries are sent before those of `dirty`."""
+    takes_batches: bool = False
+    """True if the peer has reported that it is in step."""
+    batch: OutgoingBatch | None = None
 
     # ---- read by `catch_up` ----
     has_report: bool = False
@@ -83,6 +88,8 @@ class PeerSession:
     """The number of times that entries for the peer were left out of their queue."""
     failures: int = 0
     """The number of failed packets."""
+    timeouts: int = 0
+    """The number of packet timeouts since the last acknowledgement. A pause of this node adds at most one."""
     has_withheld: bool = False
     """True if entries of this node's first transfer were not relayed. They count as a drop once it is over."""
     has_refused: bool = False
@@ -94,15 +101,22 @@ class PeerSession:
         """Cancel the sending of `key`, because the peer has this version or a newer one."""
         self.dirty.pop(key, None)
         self.failed_keys.pop(key, None)
+        if self.batch is not None:
+            self.batch.unsent.pop(key, None)
+
+    @property
+    def has_more_parts(self) -> bool:
+        """Whether the peer has been sent entries that it cannot store yet."""
+        return self.batch is not None and self.batch.has_more
 
     def unsent(self) -> int:
         """Return the number of keys that are still to be sent."""
-        return len({**self.dirty, **self.failed_keys})
+        return len({*self.dirty, *self.failed_keys, *(self.batch.unsent if self.batch else ())})
 
     def is_idle(self) -> bool:
         """Return whether there is nothing to send."""
         has_content = self.needs_digest or self.buckets_to_list or self.want or self.dirty or self.urgent
-        return not (has_content or self.overflowed or self.has_report)
+        return not (has_content or self.overflowed or self.has_report or self.has_more_parts)
 
 
 def make_packet(
@@ -123,7 +137,7 @@ def make_packet(
     described, versions, room = _describe(session, replica, settings)
     want = _wanted(session, replica, room)
     entries = _entries(session, replica, settings)
-    if not (sums or described or want or entries or has_report):
+    if not (sums or described or want or entries or has_report or session.batch):
         return None
     return LanPacket(
         number=number,
@@ -182,22 +196,52 @@ def _wanted(session: PeerSession, replica: Replica, room: int) -> tuple[str, ...
 def _entries(session: PeerSession, replica: Replica, settings: LanSettings) -> tuple[Entry, ...]:
     """Dequeue the entries that fit. Membership entries come first, since they authenticate the others."""
     first = {member.key: None for member in replica.members.values() if member.key in session.dirty}
+    if (batch := session.batch) is not None:
+        entries = _fitting(chain((replica.entries[key] for key in first), batch.unsent.values()), settings)
+        for entry in entries:
+            batch.unsent.pop(entry.key, None)
+            if entry.key in first:
+                session.dirty.pop(entry.key, None)
+        batch.parts, batch.has_more = batch.parts + 1, bool(batch.unsent)
+        return entries
     first |= session.urgent
-    room = settings.entries_bytes_max
-    entries: list[Entry] = []
-    dequeued = []
-    for key in chain(first, (key for key in session.dirty if key not in first)):
-        entry = replica.entries.get(key)
-        if entry is not None:
-            room -= entry_bytes(entry)
-            if len(entries) == settings.entries_max or (entries and room < 0):
-                break
-            entries.append(entry)
-        dequeued.append(key)
-    for key in dequeued:
+    dropped = []
+
+    def queued() -> Iterable[Entry]:
+        for key in chain(first, (key for key in session.dirty if key not in first)):
+            if key in replica.entries:
+                yield replica.entries[key]
+            else:
+                dropped.append(key)
+
+    entries = _fitting(queued(), settings)
+    for key in (*dropped, *(entry.key for entry in entries)):
         session.dirty.pop(key, None)
         session.urgent.pop(key, None)
-    return tuple(entries)
+    if session.takes_batches and not (session.lapsed or session.overflowed):
+        _begin_batch(session, entries, replica, settings)
+    return entries
+
+
+def _fitting(entries: Iterable[Entry], settings: LanSettings) -> tuple[Entry, ...]:
+    """Return as many of the first entries as fit into a packet."""
+    room = settings.entries_bytes_max
+    fitting: list[Entry] = []
+    for entry in entries:
+        room -= entry_bytes(entry)
+        if len(fitting) == settings.entries_max or (fitting and room < 0):
+            break
+        fitting.append(entry)
+    return tuple(fitting)
+
+
+def _begin_batch(session: PeerSession, first_part: tuple[Entry, ...], replica: Replica, settings: LanSettings) -> None:
+    """Move whatever `first_part` has left in the queue into a batch, unless it is too large."""
+    rest = {key: replica.entries[key] for key in chain(session.urgent, session.dirty) if key in replica.entries}
+    if rest and sum(map(entry_bytes, rest.values())) <= settings.batch_bytes_max:
+        session.batch = OutgoingBatch((*(entry.key for entry in first_part), *rest), rest)
+        session.dirty.clear()
+        session.urgent.clear()
 
 
 def is_full(packet: LanPacket, settings: LanSettings) -> bool:
@@ -365,6 +409,9 @@ class Sessions:
             self.frame_received(peer)
             return
         flight, session.flight = session.flight, None
+        session.timeouts = 0
+        if not session.has_more_parts:
+            session.batch = None
         self.resume(session, flight.sums)
 
     def failed(self, peer: str, number: int) -> None:
@@ -376,19 +423,38 @@ class Sessions:
         if peer not in self._replica.peers:
             del self.sessions[peer]
             return
+        session.lost_requests += flight.has_requests
+        self._lapse(session, flight.keys)
+
+    def _lapse(self, session: PeerSession, keys: tuple[str, ...]) -> None:
         session.lapsed = True
         session.failures += 1
-        session.lost_requests += flight.has_requests
         session.retry_at = self._replica.now + self._settings.packet_timeout
-        for key in flight.keys:
+        if session.batch is not None:
+            keys += session.batch.keys
+            session.batch, session.takes_batches = None, False
+            session.drops += 1  # even if the last packet has arrived, no mark may cover the parts so far
+        for key in keys:
             if self._has_room(session, key, session.failed_keys):
                 session.failed_keys[key] = None
+
+    def set_in_step(self, peer: str, is_in_step: bool) -> None:
+        """Note whether a peer takes batches. If not, it ignores the rest of the current one, which therefore fails."""
+        session = self.of(peer)
+        session.takes_batches = is_in_step
+        if is_in_step or session.batch is None:
+            return
+        if session.flight is None:
+            self._lapse(session, ())
+        else:
+            self.failed(peer, session.flight.number)
 
     def postpone(self, peer: str) -> None:
         """Restart the timeout of the packet to `peer`, if it has run out."""
         session = self.sessions.get(peer)
         now = self._replica.now
         if session is not None and session.flight is not None and session.flight.due <= now:
+            session.timeouts += 1
             session.flight = replace(session.flight, due=now + self._settings.packet_timeout)
 
     def frame_received(self, peer: str) -> None:
@@ -418,6 +484,7 @@ class Sessions:
                 session.overflowed = True
         for peer, session in list(self.sessions.items()):
             if session.flight is not None and session.flight.due <= self._replica.now:
+                session.timeouts += 1
                 self.failed(peer, session.flight.number)
 
     def next_deadline(self) -> int | None:

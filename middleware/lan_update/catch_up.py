@@ -2,7 +2,8 @@
 
 This module decides when a round with a peer is needed (`end_marks`), and what its end proves (`completeness`). The node
 is *behind* a peer until a round has ended that began after the start, the last new link, the last gap in the peer's
-packets and the last entry of a partial transfer from it.
+packets and the last entry of a partial transfer from it. Otherwise it is in step, and receives whole batches. It may
+still lag, so its driver makes a *quick check* before a final decision (`fetch`, `answered` and `awaited`).
 
 Nothing waits for a peer that is unreachable, stale or has stopped making progress. That ends only the waiting: a
 partial transfer stays on record until a mark ends it, or its source is removed from the group.
@@ -10,52 +11,27 @@ partial transfer stays on record until a mark ends it, or its source is removed 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from itertools import count
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, PeerSession, Sessions
+from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, Sessions
+from roamcast.middleware.lan_update.batches import IncomingBatch
 from roamcast.middleware.lan_update.completeness import Completeness, Transfer
 from roamcast.middleware.lan_update.end_marks import MarkSender, Rounds
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.older_peers import OlderPeer
+from roamcast.middleware.lan_update.peer_progress import PeerProgress, Silence
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
-from roamcast.middleware.model.config_records import LanPacket, LanProgress
+from roamcast.middleware.model.config_records import Entry, LanPacket, LanProgress, LanStep
 
 PROBES_PER_TIMEOUT = 4
 
 
-@dataclass(slots=True)
-class _Peer:
-    session: PeerSession
-    rounds: Rounds
-    marks: MarkSender
-    older: OlderPeer | None = None
-    """The substitute for the peer's reports if it runs a release without end marks; otherwise None."""
-    last_report: LanProgress | None = None
-    """This node's report in its last packet to the peer; None if that has failed."""
-    failures: int = 0
-    """The session's `failures` that have been acted on."""
-    linked: int = 0
-    """The ticket of the last new link."""
-    is_silent: bool = False
-    """True if the peer is unreachable or has stopped making progress, so that nothing waits for it."""
-    silent_at: int | None = None
-    """While a round is open, the monotonic time at which the peer counts as silent unless it makes progress."""
-
-    @property
-    def responds(self) -> bool:
-        return not self.is_silent and not (self.rounds.last is not None and self.rounds.last.declines)
-
-    @property
-    def is_compared(self) -> bool:
-        return self.rounds.is_in_step and self.rounds.received > self.linked
-
-    @property
-    def is_complete(self) -> bool:
-        return self.rounds.last is not None and not self.rounds.last.incomplete
+def _provisional_sources(progress: LanProgress) -> frozenset[str]:
+    return progress.incomplete if progress.has_provisional else frozenset()
 
 
 class CatchUp:
@@ -83,7 +59,7 @@ class CatchUp:
         self._tickets = count((boot >> 2) + 1)
         self._fetch = self._offer = 0
         self._members: tuple[str, ...] = ()
-        self._peers: dict[str, _Peer] = {}
+        self.peers: dict[str, PeerProgress] = {}
         self._follow_members()
 
     # ---- queries ----
@@ -96,7 +72,7 @@ class CatchUp:
         partial = self.completeness.transfers
         return [
             id
-            for id, peer in self._peers.items()
+            for id, peer in self.peers.items()
             if (not peer.is_compared or (partial and self._needs_mutual_round(peer))) and peer.responds
         ]
 
@@ -105,29 +81,67 @@ class CatchUp:
         comparing, partial = self.comparing(), self.completeness.transfers
         if not partial:
             return comparing
-        return [id for id, peer in self._peers.items() if id in comparing or (id in partial and peer.responds)]
+        return [id for id, peer in self.peers.items() if id in comparing or (id in partial and peer.responds)]
 
     def has_fetched(self, ticket: int) -> bool:
         """Return whether this node has all that its responsive peers had when `fetch` returned `ticket`."""
-        return all(peer.rounds.received > ticket or not peer.responds for peer in self._peers.values())
+        return all(peer.rounds.received > ticket or not peer.responds for peer in self.peers.values())
+
+    def answered(self, ticket: int) -> list[str]:
+        """Return the peers from which this node has all that they had when `fetch` returned `ticket`."""
+        return [id for id, peer in self.peers.items() if peer.rounds.received > ticket]
+
+    def expected(self) -> list[str]:
+        """Return the responsive peers, except those that have acknowledged nothing for `silent_after`."""
+        limit = self._settings.silent_after / self._settings.packet_timeout
+        return [id for id, peer in self.peers.items() if peer.responds and peer.session.timeouts < limit]
+
+    def awaited(self, answered: Collection[str]) -> list[str]:
+        """Return the peers for which a quick check still waits.
+
+        It needs all peers but one, and at least one, so it finds every change that two nodes have stored. If fewer
+        respond, those suffice.
+        """
+        return [] if len(answered) >= self._needed() else [id for id in self.expected() if id not in answered]
+
+    def _needed(self) -> int:
+        return max(1, len(self.peers) - 1)
+
+    def is_cut_off(self) -> bool:
+        """Return whether this node must assume that others have written what a quick check does not find.
+
+        That is so if more than half of all nodes are down or stale. It is also so if a peer runs but does not answer,
+        unless the others suffice for a check and know its intents.
+        """
+        expected = self.expected()
+        others = [peer for id, peer in self.peers.items() if id not in expected]
+        running = [peer for peer in others if peer.silence in (None, Silence.NO_PROGRESS) and not peer.declines]
+        if 2 * (len(others) - len(running)) > len(self.peers) + 1:
+            return True
+        is_covered = len(expected) >= self._needed() and all(peer.is_upgraded for peer in self.peers.values())
+        return bool(running) and not is_covered
+
+    def has_open_round(self) -> bool:
+        """Return whether the mark of a responsive peer is outstanding."""
+        return any(peer.rounds.is_open and peer.responds for peer in self.peers.values())
 
     def lacking(self, ticket: int) -> list[str]:
         """Return the peers that are not known to have all that this node had when `offer` returned `ticket`."""
-        return [id for id, peer in self._peers.items() if peer.rounds.delivered < ticket]
+        return [id for id, peer in self.peers.items() if peer.rounds.delivered < ticket]
 
     def caught_up_at(self, id: str) -> int:
         """Return the ticket at which the last finished round with a peer began, or 0."""
-        return self._peers[id].rounds.received if id in self._peers else 0
+        return self.peers[id].rounds.received if id in self.peers else 0
 
     def report_of(self, id: str) -> LanProgress | None:
         """Return the latest report of a peer, if there is one."""
-        return self._peers[id].rounds.last if id in self._peers else None
+        return self.peers[id].rounds.last if id in self.peers else None
 
     def status(self) -> dict[str, Any]:
         """Return the state for `mss-station status`. An older peer's numbers of entries are None."""
         behind = []
         for id in self.behind():
-            last = None if self._peers[id].older else self.report_of(id)
+            last = None if self.peers[id].older else self.report_of(id)
             behind.append({"id": id, "entries": last and last.entries, "queued": last and last.queued})
         return {
             "entries": len(self._replica.entries),
@@ -143,83 +157,129 @@ class CatchUp:
         self._fetch = next(self._tickets)
         return self._fetch
 
+    def fetch_from(self, id: str) -> int:
+        """Ask one peer for a new end mark, in the very next packet if possible. Return the ticket."""
+        peer = self.peers[id]
+        peer.fetch = next(self._tickets)
+        if peer.is_compared and peer.older is None and not peer.rounds.is_open:
+            peer.rounds.begin(is_mutual=False)
+        return peer.fetch
+
     def offer(self) -> int:
         """Begin a mutual round with every peer, and return the ticket for `lacking`."""
         self._offer = next(self._tickets)
         return self._offer
 
-    def expect(self, id: str) -> None:
-        """Count as incomplete until a peer's next end mark, because its actions show entries that are missing here."""
-        self.completeness.extend(id, (), next(self._tickets), is_inherited=True)
-
     def linked(self, id: str) -> None:
         """Note that a peer has become reachable, and may have changes from the time in which it was not."""
-        if (peer := self._peers.get(id)) is None:
+        if (peer := self.peers.get(id)) is None:
             return
         self._note_progress(peer)
+        peer.session.timeouts = 0
         self._sessions.resume(peer.session, False)
         if peer.older is not None:
             peer.rounds.start_over()
         elif peer.rounds.last is not None:
             peer.linked = next(self._tickets)
 
+    def returned(self, id: str) -> None:
+        """Note that a peer's heartbeats have resumed on the same link. Its next packet shows whether any was lost."""
+        if (peer := self.peers.get(id)) is None or not peer.is_upgraded:
+            self.linked(id)
+            return
+        self._note_progress(peer)
+        self._sessions.resume(peer.session, False)
+        peer.fetch = next(self._tickets)
+
     def set_older(self, id: str, is_older: bool) -> None:
         """Set whether a peer runs a release without end marks."""
-        if (peer := self._peers.get(id)) is not None and is_older != (peer.older is not None):
+        if (peer := self.peers.get(id)) is not None and is_older != (peer.older is not None):
             peer.older = OlderPeer(id, self._replica, self._settings) if is_older else None
             peer.rounds.start_over()
 
-    def unreachable(self, id: str) -> None:
+    def unreachable(self, id: str, *, is_linked: bool = False) -> None:
         """Stop waiting for a peer until it responds again."""
-        if (peer := self._peers.get(id)) is not None:
-            peer.is_silent, peer.silent_at = True, None
+        if (peer := self.peers.get(id)) is not None:
+            peer.silence, peer.silent_at = Silence.NO_HEARTBEATS if is_linked else Silence.NO_LINK, None
 
     def delayed(self, id: str) -> None:
         """Keep waiting for a peer, because its link is slow but delivers."""
-        if (peer := self._peers.get(id)) is not None and not peer.is_silent:
+        if (peer := self.peers.get(id)) is not None and peer.silence is None:
             self._note_progress(peer)
 
     # ---- frames ----
 
     def acked(self, id: str, number: int) -> None:
         """Process the acknowledgement of the packet `number`."""
-        if (peer := self._peers.get(id)) is not None:
+        if (peer := self.peers.get(id)) is not None:
             self._note_progress(peer)
             if peer.older is not None:
                 peer.older.acknowledged(number)
 
+    def entries_to_merge(self, id: str, packet: LanPacket) -> tuple[Entry, ...] | None:
+        """Return the entries to merge with a packet. None means that it is a part of a broken batch: ignore it."""
+        self._follow_members()
+        peer, progress, step = self.peers.get(id), packet.progress, packet.step or LanStep()
+        if peer is None:
+            return None if step.part else packet.entries
+        self._sessions.set_in_step(id, step.is_in_step)
+        batch, peer.batch = peer.batch, None
+        if not step.part or progress is None:
+            return packet.entries
+        if step.part == 1:
+            batch = IncomingBatch(_provisional_sources(progress))
+        if batch is None or not (peer.rounds.is_in_step and peer.rounds.is_next(progress)):
+            if peer.rounds.is_in_step:
+                peer.rounds.start_over()
+            peer.last_report = None  # the next report makes the peer give up the batch
+            return None
+        peer.batch = batch
+        return batch.keep_back(packet.entries, self._replica) if step.has_more else (*batch.entries, *packet.entries)
+
     def receive(self, id: str, packet: LanPacket, stored: Sequence[str]) -> None:
         """Process the report of a merged packet, of which the entries of the keys `stored` were new."""
         self._follow_members()
-        peer, progress = self._peers.get(id), packet.progress
+        peer, progress = self.peers.get(id), packet.progress
         if peer is not None and peer.older is not None:
             progress = peer.older.report(packet)
+        sources = frozenset() if progress is None else _provisional_sources(progress)
+        if peer is not None:
+            peer.is_upgraded = packet.step is not None
         if peer is not None and progress is not None:
-            if not self._freshness.stale:
-                peer.marks.asked(progress)
-            was_new = peer.rounds.last is not None and id in peer.rounds.last.incomplete
-            peer.rounds.receive(progress)
-            if was_new and id not in progress.incomplete and self.completeness.is_new:
-                peer.rounds.start_over()  # the earlier rounds covered only a part of the configuration
-            if stored or peer.rounds.is_being_answered or peer.is_compared:
-                self._note_progress(peer)
+            self._receive_report(id, peer, progress, has_stored=bool(stored))
+            peer.is_drained = peer.batch is None and not progress.queued
+            if peer.batch is not None and packet.step is not None and not packet.step.has_more:
+                sources, peer.batch, peer.is_drained = peer.batch.sources, None, True
         self._retry_refused()
         keys = list(filter(self._depends_on_others, stored))
-        if keys or (packet.versions and any(map(self._depends_on_others, self._sessions.of(id).want))):
+        # The newer versions that a peer lists to a node that is in step are queued there, and arrive as a batch.
+        lists_missed = packet.versions and not (peer is not None and peer.is_upgraded and peer.rounds.is_in_step)
+        if keys or (lists_missed and any(map(self._depends_on_others, self._sessions.of(id).want))):
             self.completeness.extend(id, keys, next(self._tickets), is_inherited=False)
-        if keys and progress is not None and progress.has_provisional:
-            for source in sorted(progress.incomplete - {self._replica.own, id}):
-                self.completeness.extend(source, keys, next(self._tickets), is_inherited=True)
+        for source in sorted(sources - {self._replica.own, id}) if keys else ():
+            self.completeness.extend(source, keys, next(self._tickets), is_inherited=True)
         self._end_transfers()
+
+    def _receive_report(self, id: str, peer: PeerProgress, progress: LanProgress, *, has_stored: bool) -> None:
+        rounds = peer.rounds
+        if not self._freshness.stale:
+            peer.marks.asked(progress)
+        was_new = rounds.last is not None and id in rounds.last.incomplete
+        rounds.receive(progress)
+        peer.has_answered = peer.has_answered or rounds.is_being_answered or rounds.is_in_step
+        if was_new and id not in progress.incomplete and self.completeness.is_new:
+            rounds.start_over()  # the earlier rounds covered only a part of the configuration
+        if has_stored or rounds.is_being_answered or peer.is_compared:
+            self._note_progress(peer)
 
     def _depends_on_others(self, key: str) -> bool:
         return self._replica.role(key, None) is None and not self._stands_alone(key)
 
-    def _note_progress(self, peer: _Peer) -> None:
-        peer.is_silent, peer.silent_at = False, None
+    def _note_progress(self, peer: PeerProgress) -> None:
+        peer.silence = peer.silent_at = None
 
     def _retry_refused(self) -> None:
-        for peer in self._peers.values():
+        for peer in self.peers.values():
             if peer.session.may_verify_more:
                 peer.session.may_verify_more = False
                 peer.rounds.start_over()
@@ -228,14 +288,14 @@ class CatchUp:
         members = () if self._replica.removed else self._replica.peers
         if members is self._members:
             return
-        known, self._members, self._peers = self._peers, members, {}
+        known, self._members, self.peers = self.peers, members, {}
         for id in members:
             session = self._sessions.of(id)
             if id in known and known[id].session is session:
-                self._peers[id] = known[id]
+                self.peers[id] = known[id]
             else:
                 marks = MarkSender(session, next(self._tickets))
-                self._peers[id] = _Peer(session, Rounds(session, self._tickets), marks)
+                self.peers[id] = PeerProgress(session, Rounds(session, self._tickets), marks)
 
     # ---- partial transfers ----
 
@@ -250,39 +310,38 @@ class CatchUp:
             return self._has_first_copy()
         if self._replica.is_removed(source):
             return True
-        if (peer := self._peers.get(source)) is not None:
+        if (peer := self.peers.get(source)) is not None:
             rounds = peer.rounds
-            is_drained = rounds.is_in_step and rounds.last is not None and not rounds.last.queued
+            is_drained = rounds.is_in_step and peer.is_drained
             if rounds.received > (transfer.inherited if is_drained else transfer.extended):
                 return True
         # A peer that stays complete after it has been given the partial transfer had all of those entries before.
         return any(
             self._may_replace_source(other) and other.rounds.delivered > transfer.extended
-            for other in self._peers.values()
+            for other in self.peers.values()
         )
 
-    def _may_replace_source(self, peer: _Peer) -> bool:
+    def _may_replace_source(self, peer: PeerProgress) -> bool:
         """Return whether the peer is complete and up to date, so that it can end a transfer in its source's place."""
-        last = peer.rounds.last
-        return peer.older is None and peer.is_complete and peer.is_compared and last is not None and not last.queued
+        return peer.older is None and peer.is_complete and peer.is_compared and peer.is_drained
 
     def _has_first_copy(self) -> bool:
         """Return whether this node has caught up with a peer that is not new itself, or else with all peers."""
-        reports = {id: peer.rounds.last for id, peer in self._peers.items() if peer.is_compared}
+        reports = {id: peer.rounds.last for id, peer in self.peers.items() if peer.is_compared}
         from_member = any(last is not None and id not in last.incomplete for id, last in reports.items())
-        return from_member or len(reports) == len(self._peers)
+        return from_member or len(reports) == len(self.peers)
 
     # ---- timers ----
 
     def repeat(self) -> None:
         """Repeat the unanswered asks. A delayed packet with an earlier ask can displace one at the peer."""
-        for peer in self._peers.values():
+        for peer in self.peers.values():
             peer.rounds.ask_again()
 
     def next_deadline(self) -> int | None:
         """Return when `prepare` has work next, or None."""
-        due = [peer.silent_at for peer in self._peers.values() if peer.silent_at is not None]
-        for peer in self._peers.values():
+        due = [peer.silent_at for peer in self.peers.values() if peer.silent_at is not None]
+        for peer in self.peers.values():
             if peer.older is not None and peer.rounds.is_open and not (peer.session.lapsed or peer.session.flight):
                 due.append(peer.older.probe_at)
         return min(due, default=None)
@@ -295,10 +354,10 @@ class CatchUp:
         self._retry_refused()
         if self.completeness.transfers:
             self._end_transfers()
-        for peer in self._peers.values():
+        for peer in self.peers.values():
             if peer.silent_at is not None and peer.silent_at <= self._replica.now:
-                peer.is_silent, peer.silent_at = True, None
-        for id, peer in self._peers.items():
+                peer.silence, peer.silent_at = Silence.NO_PROGRESS, None
+        for id, peer in self.peers.items():
             if peer.failures != peer.session.failures:
                 peer.failures, peer.last_report = peer.session.failures, None
                 peer.rounds.ask_again()
@@ -311,24 +370,23 @@ class CatchUp:
             if peer.session.flight is None:
                 self._queue(peer)
 
-    def _begin_round(self, id: str, peer: _Peer) -> None:
+    def _begin_round(self, id: str, peer: PeerProgress) -> None:
         rounds, transfers = peer.rounds, self.completeness.transfers
-        if not peer.is_compared or rounds.received < self._fetch:
+        is_offering = rounds.delivered < self._offer and not self._freshness.stale
+        if not peer.is_compared:
             rounds.begin(is_mutual=False)
-        elif (rounds.delivered < self._offer and not self._freshness.stale) or (
-            transfers and self._needs_mutual_round(peer)
-        ):
-            rounds.begin(is_mutual=True)
-        elif id in transfers:
+        elif is_offering or (transfers and self._needs_mutual_round(peer)):
+            rounds.begin(is_mutual=True)  # it fetches too, and steady checks must not postpone it
+        elif id in transfers or rounds.received < max(self._fetch, peer.fetch):
             rounds.begin(is_mutual=False)
 
-    def _needs_mutual_round(self, peer: _Peer) -> bool:
+    def _needs_mutual_round(self, peer: PeerProgress) -> bool:
         """Return whether a mutual round with `peer` may end a transfer that its source does not continue."""
-        sources = (self._peers.get(source) for source in self.completeness.transfers if source != self._replica.own)
+        sources = (self.peers.get(source) for source in self.completeness.transfers if source != self._replica.own)
         is_abandoned = any(source is None or not source.responds for source in sources)
         return is_abandoned and self._may_replace_source(peer) and not self._freshness.stale
 
-    def _queue(self, peer: _Peer) -> None:
+    def _queue(self, peer: PeerProgress) -> None:
         session, rounds, replica = peer.session, peer.rounds, self._replica
         if session.has_withheld and not self.completeness.transfers:
             session.has_withheld = False
@@ -343,11 +401,12 @@ class CatchUp:
             if replica.own in replica.members:
                 session.want[replica.members[replica.own].key] = ABOVE_ALL
 
-    def _has_news(self, peer: _Peer) -> bool:
+    def _has_news(self, peer: PeerProgress) -> bool:
         """Return whether the peer may be waiting for a change of the last report."""
         last_report, marks = peer.last_report, peer.marks
         if (
             last_report is None
+            or peer.reported_in_step != self._takes_batches(peer)
             or last_report.queued
             or not last_report.is_end
             or last_report.answering != marks.answering
@@ -357,9 +416,12 @@ class CatchUp:
             last_report.sequence + 1 != marks.sequence or not last_report.incomplete <= self._replica.image.incomplete
         )
 
+    def _takes_batches(self, peer: PeerProgress) -> bool:
+        return peer.rounds.is_in_step and peer.is_upgraded and not self._freshness.stale
+
     def with_report(self, id: str, packet: LanPacket) -> LanPacket:
         """Return the packet that has just been dequeued for `id`, with this node's report."""
-        if (peer := self._peers.get(id)) is None:
+        if (peer := self.peers.get(id)) is None:
             return packet
         ask, compares = peer.rounds.take_ask()
         if peer.older is not None:
@@ -367,7 +429,9 @@ class CatchUp:
                 peer.older.asked(ask, packet.number)
             return packet
         replica, session, sequence = self._replica, peer.session, peer.marks.sequence
-        relayed = (entry.key for entry in packet.entries if entry.version.node != replica.own)
+        batch = session.batch
+        covered = (*packet.entries, *batch.unsent.values()) if batch and batch.parts == 1 else packet.entries
+        relayed = (entry.key for entry in covered if entry.version.node != replica.own)
         peer.last_report = LanProgress(
             sequence=sequence,
             ask=ask,
@@ -375,11 +439,13 @@ class CatchUp:
             answering=peer.marks.answering,
             since=peer.marks.since,
             is_end=peer.marks.count_packet(),
-            queued=len(session.dirty) + len(session.failed_keys),
+            queued=len(session.dirty) + len(session.failed_keys) + (len(batch.unsent) if batch else 0),
             has_urgent=bool(session.urgent),
             declines=self._freshness.stale,
             entries=len(replica.entries),
             incomplete=replica.image.incomplete,
             has_provisional=any(self.completeness.is_provisional(key, if_unknown=True) for key in relayed),
         )
-        return replace(packet, progress=peer.last_report)
+        peer.reported_in_step = self._takes_batches(peer)
+        step = LanStep(peer.reported_in_step, batch.parts if batch else 0, session.has_more_parts)
+        return replace(packet, progress=peer.last_report, step=step)

@@ -9,7 +9,7 @@ Later updates queue behind the mark, so they cannot postpone it. A *round* takes
 
 The peer numbers its packets consecutively, and skips a number when it leaves an update out. A gap thus reveals a lost
 packet, a full queue and a restart alike. Without a gap since the last round, the node is *in step*: all that it lacks
-is in the peer's queue.
+is in the peer's queue, or in its current batch.
 
 A *mutual* round asks the second time only after sending what the peer lacks, so its end proves the reverse too.
 """
@@ -55,7 +55,7 @@ class MarkSender:
         self._packets += 1
         self._buckets = [bucket for bucket in self._buckets if bucket in self._session.buckets_to_list]
         self._keys = [key for key in self._keys if key in self._session.dirty]
-        return not (self._buckets or self._keys)
+        return not (self._buckets or self._keys or self._session.has_more_parts)
 
 
 @dataclass(slots=True)
@@ -142,14 +142,19 @@ class Rounds:
         if current is None or current.is_asked:
             return 0, False
         current.unsent_keys = [key for key in current.unsent_keys if key in session.dirty]
-        if current.unsent_keys or (session.want and not current.compares):
+        is_unstored = current.unsent_keys or (current.is_mutual and session.has_more_parts)
+        if is_unstored or (session.want and not current.compares):
             return 0, False
         current.is_asked = True
         return current.ask, current.compares
 
+    def is_next(self, progress: LanProgress) -> bool:
+        """Return whether a packet follows the previous one without a gap."""
+        return self.last is not None and progress.sequence == self.last.sequence + 1
+
     def receive(self, progress: LanProgress) -> None:
         """Process the report in a packet, after the rest of that packet."""
-        has_gap = self.last is None or progress.sequence != self.last.sequence + 1
+        has_gap = not self.is_next(progress)
         self.last = progress
         if has_gap:
             self._gapless_from = progress.sequence

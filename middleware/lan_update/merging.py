@@ -208,7 +208,8 @@ class PacketMerger:
     def answer_requests(self, peer: str, session: PeerSession, want: tuple[str, ...]) -> None:
         """Queue the requested entries. A stale node does not answer, since its keys may have been deleted.
 
-        A peer that requests its own membership entry is making an inquiry, which does not wait behind a transfer.
+        A peer below station link 2.4 makes an inquiry by also requesting its own membership entry. The answer does not
+        wait behind a transfer.
         """
         member = self._replica.members.get(peer)
         is_inquiry = member is not None and len(want) <= INQUIRY_KEYS_MAX and member.key in want

@@ -14,7 +14,8 @@ begins at every start and after failed packets. Each step answers the one before
 
 A deletion is a tombstone that is purged after all members have stored it (`purging`). A node that was down for too long
 must first catch up (`freshness`), and a node with a wrong clock must not write (`clock_guard`). Each packet also has a
-report, from which its receiver learns whether it has everything that the sender had (`catch_up`).
+report, from which its receiver learns whether it has everything that the sender had (`catch_up`). A node that has
+missed nothing stores whole commits only (`batches`), and can make sure that no peer creates the same key (`inquiries`).
 
 The core performs no I/O. The driver works in ticks: `begin`, any inputs, `expire`, then `flush`. Every `LanPersist`
 must be durable before a later effect leaves the process. See docs/internals/lan-update.md.
@@ -23,16 +24,17 @@ must be durable before a later effect leaves the process. See docs/internals/lan
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, PeerSession, Sessions
+from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions
 from roamcast.middleware.lan_update.catch_up import CatchUp
 from roamcast.middleware.lan_update.clock_guard import ClockGuard
 from roamcast.middleware.lan_update.effects import Acknowledge, LanEffect
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.lan_update.freshness import Freshness
+from roamcast.middleware.lan_update.inquiries import Inquiries
 from roamcast.middleware.lan_update.merging import PacketMerger, Verify, is_well_formed
 from roamcast.middleware.lan_update.purging import STEP_INTERVAL, purge
 from roamcast.middleware.lan_update.replica import Replica, Role
@@ -81,6 +83,7 @@ class LanNode:
         self._clock = ClockGuard(self._replica, self._sessions, settings)
         self._merger = PacketMerger(self._replica, self._sessions, self._freshness, settings, verify)
         self.catch_up = CatchUp(self._replica, self._sessions, self._freshness, settings, boot, stands_alone)
+        self.inquiries = Inquiries(self._replica, self.catch_up, self._freshness)
         self._sweep: deque[str] = deque()
         """The keys of the tombstones that `purge` has yet to examine."""
         self._sweep_at: int | None = None
@@ -115,8 +118,9 @@ class LanNode:
     def flush(self) -> list[LanEffect]:
         """End the tick, and return its effects in order."""
         self.catch_up.prepare()
+        self.inquiries.prepare()
         self._replica.commit()
-        self._sessions.pump(self._freshness.reports_stale(), self.catch_up.with_report)
+        self._sessions.pump(self._freshness.reports_stale(), self.inquiries.with_report)
         out, self._replica.out = self._replica.out, []
         return out
 
@@ -230,16 +234,15 @@ class LanNode:
         elif replica.removed or replica.is_removed(peer):
             if self._sessions.answer_with_membership(peer, self._own if replica.removed else peer, packet):
                 replica.out.append(Acknowledge(peer, packet.number))
-        else:
-            new = [entry for entry in packet.entries if not self._has(entry)]
-            self._merge(peer, self._sessions.of(peer), packet)
-            self.catch_up.receive(peer, packet, [entry.key for entry in new if self._has(entry)])
+        elif (entries := self.catch_up.entries_to_merge(peer, packet)) is not None:
+            new = [entry for entry in entries if not replica.has(entry)]
+            self._merge(peer, self._sessions.of(peer), replace(packet, entries=entries))
+            self.catch_up.receive(peer, packet, [entry.key for entry in new if replica.has(entry)])
+            self.inquiries.receive(peer, packet)
             replica.commit()
             replica.out.append(Acknowledge(peer, packet.number))
-
-    def _has(self, entry: Entry) -> bool:
-        held = self._replica.entries.get(entry.key)
-        return held is not None and held.version == entry.version
+        else:
+            self._sessions.resume(self._sessions.of(peer), False)
 
     def _merge(self, peer: str, session: PeerSession, packet: LanPacket) -> None:
         replica = self._replica
@@ -286,24 +289,6 @@ class LanNode:
         if peer in self._replica.peers and not self._replica.removed and not self._freshness.stale:
             for key in keys:
                 self._sessions.enqueue(self._sessions.of(peer), key)
-
-    def inquire(self, peer: str, keys: Collection[str]) -> None:
-        """Send a member this node's entries of `keys` ahead of the queue, and request its own.
-
-        This node's membership entry is requested too, so that the peer always answers.
-        """
-        replica = self._replica
-        if peer in replica.peers and self._own in replica.members and not replica.removed:
-            session = self._sessions.of(peer)
-            session.urgent |= dict.fromkeys(() if self._freshness.stale else keys)
-            self.request(peer, keys)
-
-    def request(self, peer: str, keys: Iterable[str]) -> None:
-        """Repeat the requests of `inquire`."""
-        replica = self._replica
-        if peer in replica.peers and self._own in replica.members and not replica.removed:
-            for key in (*keys, replica.members[self._own].key):
-                self._sessions.ask(self._sessions.of(peer), key, ABOVE_ALL)
 
     def in_transit(self, peer: str) -> None:
         """Restart the timeout of the unacknowledged packet to `peer`, which is still queued on a working link."""
@@ -376,11 +361,6 @@ class LanNode:
     def is_stale(self) -> bool:
         """Whether this node refuses local updates until it has synchronised with a fresh peer."""
         return self._freshness.stale
-
-    def has_urgent(self, peer: str) -> bool:
-        """Return whether entries of an inquiry are still queued for `peer`."""
-        session = self._sessions.sessions.get(peer)
-        return session is not None and bool(session.urgent)
 
     def status(self) -> dict[str, Any]:
         """Return the state for `mss-station status`.

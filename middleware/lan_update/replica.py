@@ -82,6 +82,11 @@ class Replica:
         member = self.members.get(node)
         return member is not None and not member.active
 
+    def has(self, entry: Entry) -> bool:
+        """Return whether the current entry of the key has the version of `entry`."""
+        held = self.entries.get(entry.key)
+        return held is not None and held.version == entry.version
+
     def is_settled(self, entry: Entry) -> bool:
         """Return whether `entry` is a tombstone that every member has stored, other than a membership entry."""
         return entry.value is None and self._everyone <= entry.holders and self.role(entry.key, None) is None

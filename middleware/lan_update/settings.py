@@ -29,6 +29,8 @@ class LanSettings:
     """The most versions in one packet, unless a single bucket has more. None are listed while so many entries wait."""
     kept_max: int = 10_000
     """The most keys in each queue for a peer. The digests find any others."""
+    batch_bytes_max: int = 16 << 20
+    """The most bytes of a batch, which its receiver keeps in memory. A larger queue is sent as a transfer."""
     stale_after: int = 25 * DAY
     """The time without being fresh after which a node starts as stale."""
     purge_after: int = 30 * DAY

@@ -221,6 +221,8 @@ class Live:
 
     def _forbidden(self, session: HostSession, addressee: int | None) -> tuple[str, str] | None:
         refusal = self._quotas.forbidden(session.host_id[0], addressee)
+        if refusal is not None:
+            self._quotas.report(session.host_id[0], "refused", refusal.setting)
         return None if refusal is None else ("no-right", refusal.reason)
 
     def _charge(self, host: int, size: int) -> tuple[str, str] | None:

@@ -75,7 +75,25 @@ class LanProgress:
     incomplete: frozenset[str] = frozenset()
     """The sender's `LanImage.incomplete`."""
     has_provisional: bool = False
-    """True if an entry of this packet belongs to one of those partial transfers."""
+    """True if an entry of this packet, or of the batch that it begins, belongs to one of those partial transfers."""
+
+
+@dataclass(slots=True, frozen=True)
+class LanStep:
+    """The part of a report that serves batches (`lan_update.batches`) and inquiries (`lan_update.inquiries`)."""
+
+    is_in_step: bool = False
+    """True if the sender has missed none of the receiver's packets since their last round, and so takes batches."""
+    part: int = 0
+    """The position of this packet in a batch, from 1; otherwise 0."""
+    has_more: bool = False
+    """True if another part of that batch follows."""
+    intents: tuple[str, ...] = ()
+    """The keys that the sender is creating."""
+    rivals: tuple[tuple[str, frozenset[str]], ...] = ()
+    """For each contested intent of the receiver, the key and the other nodes that have had the same intent."""
+    unheard: frozenset[str] = frozenset()
+    """If the receiver has intents, the nodes whose intents the sender has not learned since its start."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -101,11 +119,16 @@ class LanPacket:
     """Entries for the receiver to merge."""
     progress: LanProgress | None = None
     """The sender's report. Only members with station link 2.3 exchange one."""
+    step: LanStep | None = None
+    """The rest of the report, from station link 2.4."""
 
 
 @dataclass(slots=True, frozen=True)
 class LanAck:
-    """The answer to the packet `number`, sent once all changes that it caused are durable."""
+    """The answer to the packet `number`, sent once all changes that it caused are durable.
+
+    The entries of a batch are stored with its last part, so the answers to the earlier parts confirm none.
+    """
 
     number: int
 

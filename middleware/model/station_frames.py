@@ -66,7 +66,7 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (2, 3)
+LINK_VERSION = (2, 4)
 """Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
 END_MARKS_VERSION = (2, 3)
 """The first version whose configuration packets have a `LanProgress`."""

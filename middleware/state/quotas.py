@@ -150,27 +150,27 @@ class Quotas:
     def _is_exempt(self, host: int) -> bool:
         return self.station.topics.senders.is_exempt(host)
 
-    # ---- refusing ----
+    # ---- refusing; the caller reports a refusal once it is final ----
 
     def forbidden(self, host: int, addressee: int | None) -> Refusal | None:
         """Check the permission to send to `addressee`, which is None for a broadcast."""
         senders = self.station.topics.senders
         if addressee is None:
-            return None if senders.may_broadcast(host) else self._refuse(host, NO_BROADCAST)
-        return None if senders.may_send(host, addressee) else self._refuse(host, NO_DIRECT)
+            return None if senders.may_broadcast(host) else NO_BROADCAST
+        return None if senders.may_send(host, addressee) else NO_DIRECT
 
     def over_quota(self, sender: HostId, kind: Kind, addressee: int, frame: Data | TopicData) -> Refusal | None:
         """Check the quotas for the entry that this station is about to write for `frame`."""
         station = self.station
         host, size = sender[0], len(frame.body)
         if kind is Kind.MAIL and (refusal := self._full_recipient(addressee)) is not None:
-            return self._exceeded(host, refusal)
+            return refusal
         if kind not in MESSAGE_KINDS or self._is_exempt(host):
             return None
         limit = self._settings.sender_backlog_max
         if limit and (waiting := station.queues.bytes_of(host)) + size > limit:
             text = f"over quota: {waiting} bytes of this sender are undelivered, and {size} more would exceed {limit}"
-            return self._exceeded(host, Refusal("sender-backlog-max", text))
+            return Refusal("sender-backlog-max", text)
         limit = self._settings.retained_bytes_max
         if limit and kind is Kind.RETAINED and isinstance(frame, TopicData):
             n = station.table.origins[station.own].stored + 1
@@ -188,7 +188,7 @@ class Quotas:
             payload = station.encode_item(item)
             if not self._reserve_retained(addressee, n, len(payload)):
                 text = f"over quota: the retained messages of all topics would exceed {limit} bytes"
-                return self._exceeded(host, Refusal("retained-bytes-max", text))
+                return Refusal("retained-bytes-max", text)
         return None
 
     def _full_recipient(self, host: int) -> Refusal | None:
@@ -212,15 +212,6 @@ class Quotas:
         if growth > 0:
             self._retaining[topic] = n, size
         return True
-
-    def _exceeded(self, host: int, refusal: Refusal) -> Refusal:
-        """Report a message over a quota. A station that is behind makes its sender wait instead of refusing it."""
-        self.report(host, "slowed" if self.station.catch_up.is_behind else "refused", refusal.setting)
-        return refusal
-
-    def _refuse(self, host: int, refusal: Refusal) -> Refusal:
-        self.report(host, "refused", refusal.setting)
-        return refusal
 
     # ---- the operator's view ----
 

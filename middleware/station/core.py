@@ -41,6 +41,7 @@ from roamcast.middleware.membership.reservation import Reservation
 from roamcast.middleware.membership.snapshot import JoiningStation, Sponsor
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.catch_up import CatchUpState
+from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, Effect, Halt
@@ -107,7 +108,7 @@ class StationCore:
         self.backpressure = Backpressure(station)
         self.quotas = Quotas(station)
         self.places = Places(station.table.last_position)
-        self.subscriptions = Subscriptions(station, self.places)
+        self.subscriptions = Subscriptions(station, self.places, image.unexplained)
         self.presence = Presence(station, self.subscriptions)
         self.bodies = Bodies(station, self.places)
         self.downlink = Downlink(station, self.places, self.subscriptions, self.bodies)
@@ -154,13 +155,14 @@ class StationCore:
 
     # ---- ticks ----
 
-    def begin(self, now: int, wall: int) -> None:
-        """Open a tick at the monotonic time `now` and the UTC time `wall`."""
+    def begin(self, now: int, wall: int, clock: ClockState = TRUSTED) -> None:
+        """Open a tick at the monotonic time `now` and the UTC time `wall`, with the verdict on the system clock."""
         station = self.station
+        has_jumped = False
         self._routine_view = station.view if self._started and not station.next_tick else None
         if not self._started:
             self._start(now, wall)
-        elif abs((wall - now) - (station.wall - station.now)) > WALL_JUMP:
+        elif has_jumped := abs((wall - now) - (station.wall - station.now)) > WALL_JUMP:
             station.clock_jumped_at = now
         station.now = now
         station.wall = wall
@@ -173,6 +175,26 @@ class StationCore:
         self.live.follow()
         self.failover.begin_tick()
         self.admission.begin_tick()
+        if clock is not station.clock:
+            self._set_clock(clock, has_jumped)
+        if clock.is_wrong or clock.is_in_doubt:
+            station.clock_jumped_at = now
+
+    def _set_clock(self, clock: ClockState, has_jumped: bool) -> None:
+        """Act on a new verdict on the system clock. `has_jumped` tells whether the time in use has changed with it."""
+        station = self.station
+        before, station.clock = station.clock, clock
+        self._routine_view = None
+        if clock.is_wrong and not before.is_wrong:
+            station.notice("alarm", "clock-wrong", ahead_s=round(clock.lead / SECOND))
+            if has_jumped:
+                for record in station.all_records():
+                    record.correct_absence(station.wall - station.now, clock.lead)
+            self.failover.clock_is_wrong(has_jumped)
+        elif before.is_wrong and not clock.is_wrong:
+            station.notice("info", "clock-wrong-ended")
+        if before.is_in_doubt and not clock.is_in_doubt:
+            self._release()
 
     def _start(self, now: int, wall: int) -> None:
         """Recover in the first tick: mark every host as absent, and finish the work that the store shows as begun."""
@@ -211,7 +233,7 @@ class StationCore:
         """
         view, denials = self.station.view, self.subscriptions.denials
         is_steady = view is self._routine_view and view.serving and not view.retiring
-        return is_steady and not (self.failover.is_isolated or denials.needs_check or denials.accepted_by)
+        return is_steady and not (self.failover.is_isolated or denials.needs_check)
 
     def flush(self) -> list[Effect]:
         """Close the tick, and return its effects in order."""
@@ -430,6 +452,8 @@ class StationCore:
     def set_catch_up(self, state: CatchUpState) -> None:
         """Set how far the configuration that the core has been given can be relied on. Call it before `set_topics`."""
         was_behind, self.station.catch_up = self.station.catch_up.is_behind, state
+        if state.is_settled:
+            self.subscriptions.review_unexplained()
         if was_behind and not state.is_behind:
             self._release()
 
@@ -441,15 +465,31 @@ class StationCore:
         return is_needed
 
     def end_denial_check(self) -> None:
-        """End the subscriptions that were denied when the last check began, and still are."""
+        """End the subscriptions that were denied when the last check began, and still are. Expiries follow."""
         self.subscriptions.end_check()
         self._release()
 
-    def take_better_informed(self) -> Collection[int]:
-        """Return the slots of the peers whose log entries have newly shown permissions that are missing here."""
-        denials = self.subscriptions.denials
-        slots, denials.accepted_by = denials.accepted_by, {}
-        return slots
+    def review_unexplained(self) -> int:
+        """Delete the obsolete records of unexplained subscriptions, and return the serial number of the newest.
+
+        While `has_unexplained`, the driver calls this regularly, and fetches all that the `awaited_sources` have.
+        """
+        self.subscriptions.review_unexplained()
+        return self.subscriptions.unexplained.serial
+
+    def source_answered(self, slot: int, serial: int) -> None:
+        """Note that the core has all the configuration that `slot` had when `review_unexplained` returned `serial`."""
+        self.subscriptions.source_answered(slot, serial)
+
+    def begin_refusal_check(self) -> bool:
+        """Return True if the driver must now make a quick check, and then call `end_refusal_check`."""
+        if is_needed := self.uplink.slowed.needs_check:
+            self.uplink.slowed.begin_check()
+        return is_needed
+
+    def end_refusal_check(self) -> None:
+        """Decide on the messages whose refusal has waited since before the last quick check."""
+        self.uplink.slowed.end_check()
 
     def note_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, whose other enrolment as `number` has lost with waiting messages."""
@@ -621,6 +661,7 @@ class StationCore:
             self.admission.run_timers()
             self.progress.run_timers()
             self.presence.run_timers()
+            self.expiry.run_timers()
             if self.bodies.run_timers():
                 self.group.note_lost_body()
                 self.sessions.announce_loss()
@@ -657,6 +698,7 @@ class StationCore:
             self.admission.next_deadline(),
             self.progress.next_deadline(),
             self.presence.next_deadline(),
+            self.expiry.next_deadline(),
             self.bodies.next_deadline(),
             self.retention.due(),
         )
@@ -754,7 +796,17 @@ class StationCore:
     @property
     def hosts_with_denials(self) -> int:
         """The number of hosts whose streams are paused until a denied subscription has been checked."""
-        return len(self.subscriptions.denials.hosts())
+        unexplained = self.subscriptions.unexplained
+        return len({*self.subscriptions.denials.hosts(), *filter(unexplained.pauses, unexplained.hosts())})
+
+    @property
+    def has_unexplained(self) -> bool:
+        """Whether a peer has accepted a subscription whose permission this station has not seen."""
+        return bool(self.subscriptions.unexplained)
+
+    def awaited_sources(self) -> list[int]:
+        """Return the slots of the peers that may have the missing permission of a subscription."""
+        return self.subscriptions.unexplained.sources()
 
     def backpressure_reason(self) -> str | None:
         """Return why messages from hosts are not accepted, or None if they are."""
@@ -806,7 +858,7 @@ class StationCore:
 
     @property
     def clock_jumped_at(self) -> int:
-        """The monotonic time of the last jump of the UTC clock, or of the first tick."""
+        """The monotonic time of the first tick, or of the last in which the UTC clock jumped or allowed no expiry."""
         return self.station.clock_jumped_at
 
     def retained_at(self, topic: int) -> int | None:

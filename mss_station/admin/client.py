@@ -67,6 +67,9 @@ class AdminSession:
         self._stopped: StoppedStation | None = None
         self._mark: Json | None = None
         """The point in the running station's changes that a peer should confirm (see `replication`)."""
+        self._is_paced = True
+        """Whether each request waits for the second copy of the previous one, so that a bulk change does not outrun
+        the replication. That ends with the first wait in vain."""
         self._has_changed_stopped = False
         self._was_told_to_wait = False
         self.warnings: tuple[str, ...] = ()
@@ -86,6 +89,8 @@ class AdminSession:
             request: The control request.
             offline: Makes the change at a stopped station, if the request is not one of `change_commands`.
         """
+        if self._mark is not None and self._is_paced:
+            self._is_paced = self._is_confirmed(self._mark)
         pauses = _start_pauses(self._path)
         while self._stopped is None:
             try:
@@ -125,13 +130,15 @@ class AdminSession:
         if self._stopped is not None:
             if self._has_changed_stopped and self._stopped.wants_second_copy:
                 self.warnings = (SINGLE_COPY.format(cause="it is stopped", path=self._path),)
-        elif self._mark is not None:
-            for answer in confirmations(self._path, {"mark": self._mark}, COPY_WAIT_S):
-                if answer is not None and answer["confirmed"]:
-                    return
-                if answer is not None and not answer["may_answer"]:
-                    break
+        elif self._mark is not None and not self._is_confirmed(self._mark):
             self.warnings = (SINGLE_COPY.format(cause="no other station has confirmed it", path=self._path),)
+
+    def _is_confirmed(self, mark: Json) -> bool:
+        """Return whether a peer confirms the changes up to `mark` within `COPY_WAIT_S`."""
+        for answer in confirmations(self._path, {"mark": mark}, COPY_WAIT_S):
+            if answer is not None and (answer["confirmed"] or not answer["may_answer"]):
+                return bool(answer["confirmed"])
+        return False
 
 
 def look_up(path: Path, read: Callable[[], T]) -> T:

@@ -29,6 +29,8 @@ class _Peer:
     """The number of the first write since the peer is a member."""
     sent: LanPacket | None = None
     """The last packet, until it is acknowledged."""
+    entries: list[Entry] = field(default_factory=list)
+    """The entries of that packet and, if it continues a batch, those of the earlier parts."""
 
     def confirm(self, key: str, version: Version) -> None:
         if key in self.pending and self.pending[key][1] <= version:
@@ -81,15 +83,20 @@ class Confirmations:
 
     def sent(self, id: str, packet: LanPacket) -> None:
         """Note a packet for a peer."""
-        self._peer(id).sent = packet
+        peer = self._peer(id)
+        if packet.step is None or packet.step.part <= 1:
+            peer.entries = []
+        peer.sent = packet
+        peer.entries += packet.entries
 
     def acknowledged(self, id: str, number: int) -> None:
-        """Note that a peer has stored the packet `number`."""
+        """Note that a peer has processed the packet `number`. It stores a batch only with the last part."""
         peer = self._peer(id)
-        if peer.sent is not None and peer.sent.number == number:
-            for entry in peer.sent.entries:
-                peer.confirm(entry.key, entry.version)
-            peer.sent = None
+        if peer.sent is None or peer.sent.number != number or (peer.sent.step and peer.sent.step.has_more):
+            return
+        for entry in peer.entries:
+            peer.confirm(entry.key, entry.version)
+        peer.sent, peer.entries = None, []
 
     def received(self, id: str, packet: LanPacket) -> None:
         """Note the versions that a peer's packet shows it to have."""

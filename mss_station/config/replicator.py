@@ -11,9 +11,9 @@ import secrets
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Protocol
 
-from roamcast.middleware.lan_update.anti_entropy import is_full
 from roamcast.middleware.lan_update.catch_up import CatchUp
 from roamcast.middleware.lan_update.effects import Acknowledge, Changed, Dropped, LanPersist, SendLan
+from roamcast.middleware.lan_update.inquiries import Inquiries
 from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.catch_up import CatchUpState
@@ -29,11 +29,9 @@ from roamcast.middleware.model.config_records import (
 )
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Notice, Reject
-from roamcast.middleware.model.settings import earliest
 from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.confirmations import Confirmations
-from roamcast.mss_station.config.inquiries import Inquiries
 from roamcast.mss_station.config.provisional import ProvisionalPermissions
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, StationsChanged
 from roamcast.mss_station.config.settings import SETTINGS
@@ -128,7 +126,8 @@ class ConfigReplicator:
         """By peer id: the slots to which a packet may be in transit."""
         self.confirmations = Confirmations(own.id)
         """The peers' confirmations of this station's writes."""
-        self.inquiries = Inquiries()
+        self.has_uncommitted_input = False
+        """Whether a peer's frame has reached the node in the open tick."""
 
     def subscribe(self, subscriber: Subscriber) -> None:
         """Call `subscriber` with the registry's changes in each tick, before the core is flushed."""
@@ -144,6 +143,11 @@ class ConfigReplicator:
         return self._node.catch_up
 
     @property
+    def inquiries(self) -> Inquiries:
+        """The node's inquiries. A rollback replaces them."""
+        return self._node.inquiries
+
+    @property
     def is_behind(self) -> bool:
         """Whether a responsive peer may have entries that the registry lacks. The node can be a tick ahead of it."""
         return self._was_behind or bool(self.catch_up.behind())
@@ -153,20 +157,16 @@ class ConfigReplicator:
         completeness, has_peers = self._node.catch_up.completeness, bool(self._node.peers())
         is_behind = has_peers and (not is_linked or self._was_behind)
         facts = (has_peers, is_behind, bool(completeness.transfers), completeness.is_new)
-        if self._state is None or self._state[0] != facts:
-            self._state = facts, CatchUpState(*facts, ProvisionalPermissions(self._registry, completeness))
+        may_lag = bool(self._node.catch_up.expected())
+        if self._state is None or self._state[0] != (*facts, may_lag):
+            is_provisional = ProvisionalPermissions(self._registry, completeness)
+            self._state = (*facts, may_lag), CatchUpState(*facts, is_provisional, may_lag)
         return self._state[1]
 
     def fetch(self) -> int:
         """Call `CatchUp.fetch` in the open tick."""
         self._has_input = True
         return self.catch_up.fetch()
-
-    def expect(self, ids: Iterable[str]) -> None:
-        """Call `CatchUp.expect` for these peers in the open tick."""
-        self._has_input = True
-        for id in ids:
-            self.catch_up.expect(id)
 
     def peer_lost(self, id: str) -> None:
         """Stop waiting for a peer without a connection. Its packet fails now, so that it cannot delay a new link."""
@@ -194,8 +194,7 @@ class ConfigReplicator:
         # 2. s1, which does not know that, enrols ann under another number.
         # 3. The partition heals. s1's record wins, so the first number is revoked and its message is discarded.
         # Likewise, the empty list of a group that s1 takes for new would remove the members that s2 has listed.
-        is_cut_off = self.inquiries.is_in_minority(self._node.peers()) or self.inquiries.has_stalled_peer
-        is_doubtful = is_cut_off or self._registry.catch_up.is_incomplete
+        is_doubtful = self.catch_up.is_cut_off() or self._registry.catch_up.is_incomplete
         yields = (is_doubtful and assumes_absence(key, value)) or (key.startswith(schema.HOSTS) and key in self.entries)
         version = self._node.put(key, value, yields=yields, amends=amends)
         self._has_input = True
@@ -253,26 +252,21 @@ class ConfigReplicator:
     def receive(self, slot: int, frame: LanFrame) -> None:
         """Handle a packet or an acknowledgement from the linked peer `slot`."""
         peer = self._id_of(slot)
+        self.has_uncommitted_input = True
         if isinstance(frame, LanPacket):
             self._send_waiting(peer)
             self._node.receive(peer, frame)
             self._was_behind = self.is_behind
             self.confirmations.received(peer, frame)
-            has_own_record = schema.station_key(self._own.id) in (entry.key for entry in frame.entries)
-            has_more = is_full(frame, LAN_SETTINGS) if frame.progress is None else frame.progress.has_urgent
-            self.inquiries.received(peer, has_own_record=has_own_record, is_full=has_more)
         else:
             self._node.acked(peer, frame.number)
             self.confirmations.acknowledged(peer, frame.number)
-            self.inquiries.acknowledged(peer, frame.number)
 
     def peer_linked(self, slot: int, clock_offset: int | None = None) -> None:
         """Start or resume replication with the linked peer `slot`."""
         peer = self._id_of(slot)
         self._node.heard(peer, clock_offset)
         if clock_offset is not None:  # only a new link has one
-            self.inquiries.heard(peer)
-            self.inquiries.start_over(peer)
             self.catch_up.linked(peer)
             self._was_behind = self.is_behind
         self._send_waiting(peer)
@@ -296,7 +290,6 @@ class ConfigReplicator:
         for peer in self._sent_to:
             self._node.in_transit(peer)
         self._node.expire()
-        self.inquiries.ask(self._node, self._now)
         self._has_input = True
         while self._has_input:  # what the subscribers write belongs to the same commit as its cause
             self._has_input = False
@@ -348,7 +341,7 @@ class ConfigReplicator:
         # 2. s2's commit fails, and s2 forgets the revocation.
         # 3. s1 is lost, and with it the only copy.
         self.confirmations.commit(self._node.peers())
-        self.inquiries.commit()
+        self.has_uncommitted_input = False
         sends, self._sends = self._sends, []
         for effect in sends:
             frame: LanFrame = effect.packet if isinstance(effect, SendLan) else LanAck(effect.number)
@@ -357,7 +350,6 @@ class ConfigReplicator:
             if not isinstance(effect, SendLan):
                 continue
             self.confirmations.sent(effect.peer, effect.packet)
-            self.inquiries.sent(effect.peer, effect.packet, is_full=self._node.has_urgent(effect.peer))
             self._waiting.pop(effect.peer, None)
             if sent is None and peer is not None:
                 self._waiting[effect.peer] = effect.packet
@@ -384,15 +376,14 @@ class ConfigReplicator:
         self._sends.clear()
         self._waiting.clear()
         self.confirmations.roll_back()
-        for peer in self._node.peers():
-            self.inquiries.start_over(peer)
+        self.has_uncommitted_input = False
         self._notify(self._registry.reload(image.lan.entries, image.lan.purged()), rolled_back=True)
 
     def next_deadline(self) -> int | None:
         """Return the time of the node's next timer: 0 for at once, None for none."""
         if self._failed or not self._started:
             return 0
-        return earliest(self._node.next_deadline(), self.inquiries.next_deadline())
+        return self._node.next_deadline()
 
     def _notify(self, changes: list[Change], *, rolled_back: bool) -> None:
         if changes:

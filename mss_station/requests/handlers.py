@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -23,6 +23,7 @@ from roamcast.mss_station.requests.enrolment_races import EnrolmentRaces
 from roamcast.mss_station.requests.replication import Replication
 from roamcast.mss_station.requests.retirement import Retirement
 from roamcast.mss_station.requests.status import StatusReport, topic_status
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
 from roamcast.mss_station.services.absent import AbsentHosts
@@ -30,6 +31,7 @@ from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
 from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyRotation
+from roamcast.mss_station.services.peer_checks import GRACE, Marks, PeerChecks, Then
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.system.control import Json
@@ -38,6 +40,8 @@ from roamcast.transport.wire.invitation import utc
 
 STARTING: Final = 10 * SECOND
 """The time after its start during which a station asks clients to wait for its peers' answer."""
+LOOKUP_WITHIN: Final = 4 * SECOND
+"""The longest wait of the request `caught up`. A client that gets no answer for 5 s trusts the store as it is."""
 
 
 class CommandHandlers:
@@ -62,10 +66,12 @@ class CommandHandlers:
         status: StatusReport,
         waiting: WaitingHosts,
         catching_up: CatchUpMonitor,
+        checks: PeerChecks,
         handover: ConfigHandover,
         holds: Holds,
     ) -> None:
         self._catching_up = catching_up
+        self._checks = checks
         self._handover = handover
         self._registry = registry
         self._engine = engine
@@ -78,7 +84,7 @@ class CommandHandlers:
         self._replication = Replication(slot, registry, engine)
         self._started_at = engine.clock.now()
         enrol = partial(self._marked, changes.pop("hosts enrol-many"))
-        races = EnrolmentRaces(registry, engine, self._core_for_enrolment, enrol, self._attempt)
+        races = EnrolmentRaces(registry, engine, checks, self._core_for_enrolment, enrol, self._attempt)
         self._absent = AbsentHosts(slot, registry, engine)
         changes["hosts erase-absent"] = partial(self._erase_absent, updates)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
@@ -125,24 +131,59 @@ class CommandHandlers:
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
     def _report_caught_up(self, client: Client, request: Json) -> None:
+        """Answer once a lookup in the store finds every change that has two copies."""
+
+        def answer(unanswered: list[str]) -> None:
+            self._catching_up.check_caught_up(() if self._engine.committer.state == CLOSED else unanswered)
+            client.answer({"ok": True})
+
         self._catching_up.check_caught_up()
-        client.answer({"ok": True})
+        # A sign-up makes a lookup before its change, and must not wait twice for a peer that stays out of step.
+        grace = max(0, self._catching_up.behind_since + GRACE - self._engine.clock.now())
+        then = self._attempted(client, answer)
+        self._checks.after(Marks(self._engine.replicator), then, grace=grace, within=LOOKUP_WITHIN)
+
+    def _attempted(self, client: Client, then: Then) -> Then:
+        return lambda unanswered: self._attempt(client, partial(then, unanswered))
 
     def _change(self, handler: Handler, client: Client, request: Json) -> None:
-        """Make a change. It waits for the catch-up, except for a setting, whose value depends on no other entry."""
-        check_writable(self._engine)
-        self._handover.check_open()
-        if not (request["command"] == "config set" and str(request["key"]).startswith(SETTINGS)):
-            self._catching_up.check_caught_up()
-        answer_when_durable(self._engine, client, self._marked(handler, request))
+        """Make a change. It follows a check, except for a setting, whose value depends on no other entry."""
+
+        def check_open() -> None:
+            check_writable(self._engine)
+            self._handover.check_open()
+
+        def change() -> None:
+            check_open()
+            answer_when_durable(self._engine, client, self._marked(handler, request))
+
+        if request["command"] == "config set" and str(request["key"]).startswith(SETTINGS):
+            change()
+        else:
+            check_open()
+            self._after_check(client, change, from_all=request["command"] == "hosts erase-absent")
 
     def _revoke(self, handler: Handler, client: Client, request: Json) -> None:
         """Revoke known hosts at once: no entry that is missing here could make that wrong."""
-        try:
+
+        def revoke() -> None:
             answer_when_durable(self._engine, client, self._marked(handler, request))
+
+        try:
+            revoke()
         except NotFound:
-            self._catching_up.check_caught_up()
-            raise
+            self._after_check(client, revoke)
+
+    def _after_check(self, client: Client, change: Callable[[], None], *, from_all: bool = False) -> None:
+        def then(unanswered: list[str]) -> None:
+            check_writable(self._engine)
+            self._catching_up.check_caught_up(unanswered)
+            change()
+
+        self._catching_up.check_caught_up()
+        self._checks.after(
+            Marks(self._engine.replicator, from_all=from_all), self._attempted(client, then), grace=GRACE
+        )
 
     def _erase_absent(self, updates: Updates, request: Json) -> Json:
         names = self._absent.still_absent(map(str, request["names"]), int(request["absent"]))
@@ -156,13 +197,13 @@ class CommandHandlers:
             answer |= self._replication.mark_since(writes)
         return answer
 
-    def _core_for_enrolment(self) -> StationCore:
+    def _core_for_enrolment(self, unanswered: Sequence[str] = ()) -> StationCore:
         core = self._engine.core
         reason = core.backpressure_reason() or self._engine.committer.reason
         if reason is not None:
             is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
             raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
-        self._catching_up.check_caught_up()
+        self._catching_up.check_caught_up(unanswered)
         return core
 
     def _has_left(self, number: int) -> bool:

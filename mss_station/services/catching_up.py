@@ -5,10 +5,12 @@ See docs/internals/catching-up.md.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final
 
 from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import END_MARKS_VERSION
 from roamcast.middleware.peer_link.core import PROBE, SETTLE
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -22,6 +24,8 @@ from roamcast.mss_station.system.metrics import Metrics
 
 CONNECT_TIMEOUT: Final = PROBE
 """The time after a start at which peers that neither answer nor refuse count as unreachable, if none has answered."""
+PAUSE: Final = 2 * SECOND
+"""The time without the timer of every second after which this station itself has paused, for example in a commit."""
 
 
 class _Reachability(Enum):
@@ -48,6 +52,15 @@ class CatchUpMonitor:
         self._check: int | None = None
         """The ticket of the round with the peers that must end before the core's denials become final; None if no round
         is open."""
+        self._refusal_check: int | None = None
+        """The ticket of the quick check for which the core's refusals wait, or None."""
+        self._polled_at = self._resumed_at = self._started_at
+        """The last run of the timer, and the last one that followed a pause."""
+        self._returned_at: dict[str, int] = {}
+        """By peer, the last time at which its heartbeats resumed."""
+        self.behind_since = self._started_at
+        """The last time at which this station fell behind a peer."""
+        self._behind: list[str] = []
         self._has_warned = False
         engine.on_first_tick(self._start)
         engine.before_timers(self._watch_links)
@@ -56,22 +69,34 @@ class CatchUpMonitor:
 
     def _start(self) -> None:
         self._reach, self._is_steady, self._check = {}, False, None
+        self._refusal_check = None
 
     # ---- the links ----
 
     def _reach_of(self, peer: StationInfo) -> _Reachability:
         engine = self._engine
         if engine.peers.links.is_linked(peer.slot):
-            return _Reachability.UP if engine.core.is_joining or engine.is_reachable(peer.slot) else _Reachability.QUIET
+            # After a pause of its own, the station may not have read the heartbeats that have arrived meanwhile.
+            is_excused = self._has_paused() and self._reach.get(peer.id) is _Reachability.UP
+            is_up = engine.core.is_joining or is_excused or engine.is_reachable(peer.slot)
+            return _Reachability.UP if is_up else _Reachability.QUIET
         is_early = engine.clock.now() < self._started_at + (SETTLE if engine.is_linked else CONNECT_TIMEOUT)
         is_untried = self._is_starting and peer.slot not in engine.peers.reasons
         return _Reachability.CONNECTING if is_early and is_untried else _Reachability.UNLINKED
 
+    def _has_paused(self) -> bool:
+        now = self._engine.clock.now()
+        return now > self._polled_at + PAUSE or now < self._resumed_at + SECOND
+
     def _poll_links(self) -> None:
         has_changed = any(self._reach_of(peer) is not self._reach.get(peer.id) for peer in self._registry.stations())
-        if has_changed or self._replicator.is_behind:
+        if has_changed or self._replicator.is_behind or self._replicator.catch_up.has_open_round():
             self._is_steady = False
             self._engine.open_tick()
+        now = self._engine.clock.now()
+        if now > self._polled_at + PAUSE:
+            self._resumed_at = now
+        self._polled_at = now
 
     def _watch_links(self) -> None:
         if self._is_steady and not self._engine.peers.reasons:
@@ -89,11 +114,12 @@ class CatchUpMonitor:
             catch_up.set_older(peer.id, port.links.version_of(peer.slot) < END_MARKS_VERSION)
         if reach is _Reachability.UP:
             if before is _Reachability.QUIET:  # a partition can heal without a new connection
-                catch_up.linked(peer.id)
-            if peer.slot in port.transferring or port.is_lan_in_transit(peer.slot):
+                catch_up.returned(peer.id)
+                self._returned_at[peer.id] = self._engine.clock.now()
+            if peer.slot in port.transferring or port.is_lan_in_transit(peer.slot) or self._has_paused():
                 catch_up.delayed(peer.id)
-        elif reach is _Reachability.QUIET and peer.id not in catch_up.behind():  # a transfer outlasts a short pause
-            catch_up.unreachable(peer.id)
+        elif reach is _Reachability.QUIET and not self._may_be_pausing(peer.id):
+            catch_up.unreachable(peer.id, is_linked=True)
         elif reach is _Reachability.UNLINKED and before is not _Reachability.UNLINKED:
             self._replicator.peer_lost(peer.id)
         elif reach is _Reachability.UNLINKED:
@@ -102,14 +128,16 @@ class CatchUpMonitor:
             if not port.links.was_heard_since(peer.slot, recently):
                 catch_up.unreachable(peer.id)
 
+    def _may_be_pausing(self, id: str) -> bool:
+        """Return whether a quiet peer is still awaited: it is in a transfer, or has just returned from such a pause."""
+        recently = self._engine.clock.now() - LAN_SETTINGS.silent_after
+        return id in self._replicator.catch_up.behind() or self._returned_at.get(id, recently) > recently
+
     # ---- the core ----
 
     def _update_core(self) -> None:
         """Pass the core the state that belongs to the registry, which now has the entries of this tick."""
         engine, replicator, core = self._engine, self._replicator, self._engine.core
-        if slots := core.take_better_informed():
-            replicator.expect(peer.id for peer in self._registry.stations() if peer.slot in slots)
-            return  # the replicator calls again
         state = replicator.state(is_linked=engine.is_linked)
         if state is not self._registry.catch_up:
             self._registry.catch_up = state
@@ -122,8 +150,20 @@ class CatchUpMonitor:
             core.end_denial_check()
         if core.begin_denial_check():
             self._check = replicator.fetch()
+        self._check_refusals()
+        before, self._behind = self._behind, replicator.catch_up.behind()
+        if any(id not in before for id in self._behind):
+            self.behind_since = engine.clock.now()
         if state.is_behind or self._check is not None:
             self._is_steady = False
+
+    def _check_refusals(self) -> None:
+        catch_up, core = self._replicator.catch_up, self._engine.core
+        if self._refusal_check is not None and not catch_up.awaited(catch_up.answered(self._refusal_check)):
+            self._refusal_check = None
+            core.end_refusal_check()
+        if core.begin_refusal_check():
+            self._refusal_check = self._replicator.fetch()
 
     def _log_change(self) -> None:
         if not self._has_warned and (text := self.warning()) is not None:
@@ -135,10 +175,24 @@ class CatchUpMonitor:
 
     # ---- commands and monitoring ----
 
-    def check_caught_up(self) -> None:
-        """Raise StationStarting, on which clients repeat their request, if a change must wait for entries."""
-        if self._replicator.is_behind or self._registry.catch_up.is_new:
+    def check_caught_up(self, unanswered: Sequence[str] = ()) -> None:
+        """Raise StationStarting, on which clients repeat their request, if a change must wait for entries.
+
+        Once the station has started, a quick check suffices, and `unanswered` has the peers that it still needs.
+        A peer below station link 2.4 cannot be left out while this station is behind it.
+        """
+        catch_up = self._replicator.catch_up
+        is_behind_older = not all(catch_up.peers[id].is_upgraded for id in catch_up.behind())
+        awaits_all = self._is_starting or is_behind_older or unanswered
+        if (awaits_all and self._replicator.is_behind) or self._registry.catch_up.is_new:
             raise StationStarting(f"{self._progress()}; try again, or use another station")
+        if self._engine.loop.is_stopping and unanswered:
+            raise StationStarting("this station is stopping; try again, or use another station")
+        if unanswered:
+            raise StationStarting(
+                f"this station is still catching up with {', '.join(unanswered)}, which may have a change to the same "
+                "names; try again, and check the links and disks with `mss-station status`"
+            )
 
     def obstacle(self) -> str | None:
         """Return why the station is not ready after its start or join, or None."""
@@ -164,4 +218,6 @@ class CatchUpMonitor:
         """Return the `catch_up` section of the station status."""
         status = self._replicator.catch_up.status()
         text = self._progress() if status["behind"] or status["new"] else self.warning()
-        return {**status, "paused_hosts": self._engine.core.hosts_with_denials, "text": text}
+        slots = self._engine.core.awaited_sources()
+        awaited = [peer.id for peer in self._registry.stations() if peer.slot in slots]
+        return {**status, "paused_hosts": self._engine.core.hosts_with_denials, "awaited": awaited, "text": text}

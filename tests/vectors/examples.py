@@ -16,7 +16,7 @@ from roamcast.middleware.model import host_frames as hf
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.backlog import NOBODY, Duplicate
-from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, Version
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, LanStep, Version
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
@@ -363,6 +363,14 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         WALL,
         entries=(LIVE,),
         progress=LanProgress(90_002, 12, False, 7, 90_000, True, 250, False, False, 6_084, HOLDERS, True),
+    ),
+    "lan-packet-step": LanPacket(
+        70_002,
+        False,
+        WALL,
+        entries=(LIVE,),
+        progress=LanProgress(90_003, queued=149, entries=6_084),
+        step=LanStep(True, 2, True, ("hosts/anna",), (("hosts/bob", HOLDERS),), HOLDERS),
     ),
     "lan-ack": LanAck(70_000),
     "mails": MailBatch(

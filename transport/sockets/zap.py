@@ -17,6 +17,7 @@ import struct
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 import zmq
@@ -38,6 +39,9 @@ IN_ORDER_S: Final = 10.0
 TRY_LATER: Final = ""
 Allow = Callable[[str, str, str], str | None]
 """(domain, client key in Z85, client address) -> the User-Id, TRY_LATER, or None to refuse the key."""
+
+Resume = Callable[[bool], None]
+"""Answers a postponed request: with the decision of `Allow` if the argument is true, and otherwise with TRY_LATER."""
 
 Report = Callable[[str, int, str, str], None]
 """Called with the domain, the number of refusals since the last report, and the key and address of the latest."""
@@ -64,6 +68,8 @@ class ZapResponder:
         self._paced = None if paced is None else paced.encode()
         self.waiting: deque[tuple[float, list[bytes]]] = deque()
         """The requests of the paced domain with their times of arrival, oldest first."""
+        self.postpones: Callable[[str, Resume], bool] = lambda key, resume: False
+        """Returns whether it takes over a request of the paced domain, because the key cannot be judged yet."""
         self._allow = allow
         self._report = report
         self._clock = clock
@@ -109,12 +115,17 @@ class ZapResponder:
             self.waiting.popleft()
         while self.waiting and count > 0 and len(replies) < ANSWERS_MAX:
             _, parts = self.waiting.popleft() if self.longest_wait_s < IN_ORDER_S else self.waiting.pop()
+            if (key := _key_of(parts[2:])) is not None and self.postpones(key, partial(self._resume, parts)):
+                continue
             replies.append(self._reply(parts))
             count -= replies[-1][4] == b"200"
         self._send(replies)
 
-    def _reply(self, parts: list[bytes]) -> list[bytes]:
-        return [parts[0], b"", VERSION, parts[3], *_reply_fields(self._user(parts[2:]))]
+    def _resume(self, parts: list[bytes], is_decidable: bool) -> None:
+        self._send([self._reply(parts, is_decidable=is_decidable)])
+
+    def _reply(self, parts: list[bytes], *, is_decidable: bool = True) -> list[bytes]:
+        return [parts[0], b"", VERSION, parts[3], *_reply_fields(self._user(parts[2:], is_decidable))]
 
     def _send(self, replies: list[list[bytes]]) -> None:
         if any(reply[4] == b"200" for reply in replies):
@@ -126,15 +137,14 @@ class ZapResponder:
         """Close the handler. No handshake succeeds afterwards."""
         self.socket.close()
 
-    def _user(self, request: list[bytes]) -> str | None:
+    def _user(self, request: list[bytes], is_decidable: bool) -> str | None:
         """Decide on a request: [version, request id, domain, address, routing id, mechanism, key]. See `Allow`."""
         domain = request[2].decode("ascii", "replace") if len(request) > 2 else ""
-        if len(request) != 7 or request[0] != VERSION or request[5] != b"CURVE" or len(request[6]) != KEY_BYTES:
+        if (key := _key_of(request)) is None:
             self._count(domain, "", "malformed request")
             return None
-        key = z85.encode(request[6]).decode()
         address = request[3].decode("ascii", "replace")[:ADDRESS_CHARS_MAX]
-        user = self._allow(domain, key, address)
+        user = self._allow(domain, key, address) if is_decidable else TRY_LATER
         if not user:
             self._count(domain, key, address)
         return user
@@ -146,6 +156,13 @@ class ZapResponder:
         if now >= self._report_at.get(domain, now):
             self._report_at[domain] = now + REPORT_S
             self._report(domain, self._unreported.pop(domain), key, address)
+
+
+def _key_of(request: list[bytes]) -> str | None:
+    """Return the client's key in Z85, or None if the request is malformed."""
+    if len(request) != 7 or request[0] != VERSION or request[5] != b"CURVE" or len(request[6]) != KEY_BYTES:
+        return None
+    return str(z85.encode(request[6]).decode())
 
 
 def _reply_fields(user: str | None) -> tuple[bytes, bytes, bytes, bytes]:

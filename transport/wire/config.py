@@ -8,7 +8,7 @@ from typing import Any, Final
 from cbor2 import dumps
 
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, Version
+from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, LanStep, Version
 from roamcast.transport import limits
 from roamcast.transport.identity.toml_files import NAME
 from roamcast.transport.wire.cbor import Reader
@@ -93,6 +93,7 @@ _WANT = array(_KEY, limits.LAN_KEYS_MAX)
 _PROGRESS = record(
     LanProgress, NATURAL, NATURAL, FLAG, NATURAL, NATURAL, FLAG, NATURAL, FLAG, FLAG, NATURAL, _HOLDERS, FLAG
 )
+_STEP = record(LanStep, FLAG, NATURAL, FLAG, _WANT, array(group(_KEY, _HOLDERS), limits.LAN_KEYS_MAX), _HOLDERS)
 
 LAN_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     Layout(
@@ -106,7 +107,7 @@ LAN_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
         _KEY_VERSIONS,
         _WANT,
         _ENTRIES,
-        added=(optional(_PROGRESS),),
+        added=(optional(_PROGRESS), optional(_STEP)),
     ),
     Layout(65, LanAck, NATURAL),
 )

@@ -15,7 +15,7 @@ from cbor2 import dumps, loads
 
 from roamcast.middleware.model import host_frames as hf
 from roamcast.middleware.model import station_frames as sf
-from roamcast.middleware.model.config_records import BUCKETS, LanProgress
+from roamcast.middleware.model.config_records import BUCKETS, LanProgress, LanStep
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.view import Closing, GroupView, View
@@ -97,7 +97,7 @@ def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
     fields = ("lifetimes", "lifetime", "arrival", "properties", "proof", "lossy", "stored", "entries-acked", "tag")
     newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
-    named = {"pong": "pong-end", "reset": "reset-number", "lan-packet": "lan-packet-progress"}
+    named = {"pong": "pong-end", "reset": "reset-number", "lan-packet": "lan-packet-step"}
     name = named.get(rule) or rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
@@ -175,6 +175,7 @@ NESTED = {
     "group-view": GroupView,
     "closing": Closing,
     "lan-progress": LanProgress,
+    "lan-step": LanStep,
     "record-image": RecordImage,
     "legacy-record": Legacy,
     "resume-token": hf.ResumeToken,

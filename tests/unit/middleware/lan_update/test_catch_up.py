@@ -134,6 +134,8 @@ def test_a_crash_of_all_nodes_during_their_transfers_keeps_none_waiting(make_lan
     lan = make_lan("a", "b", "c", entries_max=5)
     for name in "abc":
         lan.act(name, lambda node, name=name: [node.put(name + key, b"1") for key in KEYS])
+    lan.wire.clear()
+    lan.start(*"abc")
     step_until(lan, lambda: all(len(image.incomplete) == 2 for image in lan.images.values()))
     lan.wire.clear()
     lan.restart(*"abc")

@@ -267,7 +267,7 @@ def test_another_minor_version_links() -> None:
 def test_the_version_refusal_names_both_versions() -> None:
     b = Station(2)
     refusal = answer(b.links.introduced("x", 1, replace(next_link(Station(1)), version=(3, 1)), 0, WALL))
-    assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "2.3" in refusal.text
+    assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "2.4" in refusal.text
 
 
 OLD_REFUSAL = Refusal("version", "yours 2.0, mine 1.1")
@@ -281,7 +281,7 @@ def test_a_version_refusal_gives_cause_and_remedy_whichever_side_connects(old_co
     else:
         effects = new.links.answered(2, OLD_REFUSAL, 0, WALL)
     (text,) = [effect.fields["text"] for effect in effects if isinstance(effect, Notice)]
-    assert text.startswith("'s2' uses station link 1.1 and 's1' uses 2.3;")
+    assert text.startswith("'s2' uses station link 1.1 and 's1' uses 2.4;")
     assert "Upgrade all stations" in text and "no message is lost" in text
     assert new.links.status(0)[0]["refusal"] == f"version: {text}"
 

@@ -138,7 +138,7 @@ def test_another_protocol_version_is_refused_with_both_versions(sponsor: Sponsor
     token = sponsor.issue()
     refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(1, 1)), NOW)
     assert refused == JoinRefused(
-        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.3; {UPGRADE_FIRST}", False
+        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.4; {UPGRADE_FIRST}", False
     )
 
 
