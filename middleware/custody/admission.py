@@ -28,6 +28,7 @@ from roamcast.middleware.custody.rollback import Verdict
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
+from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
 from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
@@ -323,7 +324,9 @@ class Admission:
         """Admit the host if its position is known and its past is delivered; otherwise wait for `resume`."""
         if not attempt.is_answered:
             return
-        if self.station.has_delivered(self._past(attempt)) and self._arrival.admit(attempt) is Outcome.ANSWERED:
+        if self.station.clock.is_in_doubt:  # the agent would expire messages by the time in its WELCOME
+            self._awaiting_entries[attempt] = None
+        elif self.station.has_delivered(self._past(attempt)) and self._arrival.admit(attempt) is Outcome.ANSWERED:
             self.cancel(attempt)
         else:
             self._awaiting_entries[attempt] = None
@@ -344,7 +347,9 @@ class Admission:
     def resume(self) -> None:
         """Retry each attempt that waits for log entries once after the log or the view has changed, oldest first."""
         station = self.station
-        state = (station.table.last_position, station.view, station.linked) if self._awaiting_entries else ()
+        state = (
+            (station.table.last_position, station.view, station.linked, station.clock) if self._awaiting_entries else ()
+        )
         if state != self._checked_state:
             self._checked_state = state
             self._unresumed = len(self._awaiting_entries)
@@ -434,7 +439,9 @@ class Admission:
     def _send_wait(self, attempt: Attempt) -> None:
         station = self.station
         attempt.wait_at = station.now + station.settings.wait_interval
-        if attempt.former == LOST:
+        if station.clock.is_in_doubt:
+            reason = COMPARING_CLOCKS
+        elif attempt.former == LOST:
             reason = "the former station is lost; its last messages are being collected"
         elif attempt.is_answered and station.may_write:
             reason = "messages that this host has received or sent have not reached this station yet"

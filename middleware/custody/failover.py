@@ -1,4 +1,4 @@
-"""Sending hosts to other stations, when this one is stopping or is cut off (docs/internals/failover.md).
+"""Sending hosts away when this station is stopping, is cut off or has a wrong clock (docs/internals/failover.md).
 
 With two copies, a station whose entries no peer stores can neither acknowledge nor deliver them, and one that hears no
 peer receives nothing. Its hosts with a resume token, and new devices, are better served elsewhere. The others stay: no
@@ -84,9 +84,16 @@ class Failover:
 
     def redirects(self, frame: UpFrame) -> bool:
         """Return whether to answer a host's frame with MOVE."""
-        return self.is_stopping or (
-            self.is_isolated and isinstance(frame, Hello) and may_fail_over(self.station, frame)
-        )
+        steps_aside = self.is_isolated or self.station.clock.is_wrong
+        return self.is_stopping or (steps_aside and isinstance(frame, Hello) and may_fail_over(self.station, frame))
+
+    def clock_is_wrong(self, has_jumped: bool) -> None:
+        """Send away the hosts that can fail over. `has_jumped` means that the wrong time was in use until now."""
+        if self._is_on:
+            self._send_away("the clock of this station is wrong")
+        if has_jumped:  # until their next PONG, the remaining agents would expire messages by the wrong time
+            for session in list(self.station.channels.values()):
+                self._sessions.end(session.record, NoSession(), "the time of this station has been corrected")
 
     # ---- a planned stop ----
 

@@ -44,7 +44,7 @@ class SkewCheck:
     def compare(self, peer: int, ahead: int) -> None:
         """Record that the clock of `peer` is `ahead` microseconds ahead of the local clock."""
         station = self._station
-        self._samples[peer] = _Sample(ahead, station.wall - station.now, station.now)
+        self._samples[peer] = _Sample(ahead, station.wall + station.clock.lead - station.now, station.now)
         self._evaluate()
         if abs((lag := self._lag()) - station.clock_lag) >= LAG_STEP:
             station.clock_lag = lag
@@ -75,7 +75,7 @@ class SkewCheck:
         station = self._station
         before = self._off
         limit = station.settings.live_skew
-        self._base = station.wall - station.now
+        self._base = station.wall + station.clock.lead - station.now
         samples = [sample for slot, sample in self._samples.items() if slot in station.fifo.peers]
         jumps = [self._base - sample.base for sample in samples if station.now <= sample.at + SAMPLE_TIMEOUT]
         jumps = [jump for jump in jumps if jump > limit]
@@ -93,14 +93,15 @@ class SkewCheck:
 
     def refusal(self) -> tuple[str, str] | None:
         """Return (code, text) if live messages must be refused, or None. A step of the local clock counts at once."""
-        if self._samples and (self._jumped or abs(self._station.wall - self._station.now - self._base) > MS):
+        lead = self._station.clock.lead
+        if self._samples and (self._jumped or abs(self._station.wall + lead - self._station.now - self._base) > MS):
             self._evaluate()
         if self._jumped:
             text = f"the clock of this station has jumped ahead by {self._jumped // MS} ms, or the machine has slept"
             return "clock", f"{text}; live messages resume once the clock has been compared with the peers' clocks"
-        if not self._off:
+        if not (off := self._off or -lead):  # the time that replaces a wrong clock is too coarse for live messages
             return None
         limit = self._station.settings.live_skew // MS
-        side = "behind" if self._off > 0 else "ahead of"
-        text = f"the clock of this station is {abs(self._off) // MS} ms {side} those of the others"
+        side = "behind" if off > 0 else "ahead of"
+        text = f"the clock of this station is {abs(off) // MS} ms {side} those of the others"
         return "clock", f"{text}; live messages allow at most {limit} ms, and other messages are unaffected"

@@ -3,11 +3,12 @@
 Hosts are blocked while the station joins or retires, while the log is full, and when the driver requests it (for
 example because the disk is full). They are also blocked after a start until a peer has answered: a store that has
 rolled back must not assign a sequence number twice. A single host is held while its next message depends on
-configuration that is still arriving.
+configuration that is still arriving, or on a clock that is in doubt.
 """
 
 from __future__ import annotations
 
+from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Wait
 from roamcast.middleware.state.session import HostSession
@@ -37,7 +38,7 @@ class Backpressure:
 
     def send_wait(self, channel: Channel) -> None:
         """Send WAIT with the reason to the host on `channel`."""
-        reason = self.blocked_reason() or CATCHING_UP
+        reason = self.blocked_reason() or (COMPARING_CLOCKS if self.station.clock.is_in_doubt else CATCHING_UP)
         self.station.send_to_host(channel, Wait(reason, self.blocking_slot, 0))
 
     def hold(self, session: HostSession) -> None:

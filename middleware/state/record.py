@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordImage, RecordKey
 from roamcast.middleware.state.stream_state import StreamState
 
@@ -128,6 +129,11 @@ class Record:
     def resume_absence(self, now: int, wall: int) -> None:
         """Time the absence of a host whose record comes from the store or from a retired station."""
         self.away_from, self.away_since = now, self.away_since or wall
+
+    def correct_absence(self, base: int, lead: int) -> None:
+        """Correct `away_since` if it was read from a clock that led by `lead`. `base` is UTC minus monotonic time."""
+        if self.away_since and abs(self.away_since - lead - base - self.away_from) < SECOND:
+            self.away_since -= lead
 
     # ---- the durable form ----
 

@@ -18,6 +18,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.fifo_broadcast.core import FifoEntity
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.model.catch_up import CatchUpState
+from roamcast.middleware.model.clock_state import TRUSTED
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, CloseChannel, Effect, Notice, Persist, Reject, SendHost, SendPeer
 from roamcast.middleware.model.host_frames import DownFrame, Refused
@@ -111,6 +112,8 @@ class StationState:
         """The monotonic time of the current tick."""
         self.wall = 0
         """The UTC time of the current tick; 0 before the first tick."""
+        self.clock = TRUSTED
+        """The verdict on the system clock. `wall` is already corrected by its `lead`."""
         self.clock_jumped_at = 0
         """The monotonic time of the last wall clock jump of more than 5 minutes, or of the first tick."""
         self.thawed_at: int | None = None

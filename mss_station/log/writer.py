@@ -224,10 +224,10 @@ class DeliveryLog:
         """The arrival time of the oldest waiting event. Live events never cause an earlier sync."""
         return self._oldest if self._waiting else self._live.oldest
 
-    def maintain(self) -> None:
+    def maintain(self, is_clock_trusted: Callable[[], bool] = lambda: True) -> None:
         """Write a block, close the segment and remove old segments, as far as each is due."""
         now = self._now()
-        if now >= self._prune_at:
+        if now >= self._prune_at and is_clock_trusted():
             self._prune_at = now + PRUNE_INTERVAL
             self._prune()
         if self._renumbered or (self.problem is not None and now < self._retry_at):

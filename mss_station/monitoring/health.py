@@ -42,6 +42,7 @@ class Reason(StrEnum):
     BACKPRESSURE = "backpressure"
     UNCONFIRMED = "unconfirmed"
     NO_SECOND_COPY = "no_second_copy"
+    CLOCK_WRONG = "clock_wrong"
 
 
 class ProblemKind(StrEnum):
@@ -113,6 +114,9 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         yield Reason.JOINING, intake.catching_up or "the station is still receiving the group's configuration"
     if intake.is_retiring:
         yield Reason.RETIRING, "the station is being retired, and sends its hosts to other stations"
+    if (lead := intake.wrong_clock_lead) is not None:
+        off = f"{round(abs(lead) / SECOND)} s {'ahead of' if lead > 0 else 'behind'}"
+        yield Reason.CLOCK_WRONG, f"the clock of this station is {off} those of its peers; synchronise it"
     if intake.awaits_peer:
         remedy = "start a peer, or wait for one; use `run --alone` only if all of them will stay down"
         yield Reason.AWAITING_PEER, f"no peer station has answered since the start; {remedy}"

@@ -147,7 +147,7 @@ class Sampler:
         """Return a snapshot. This neither opens a tick nor queries the database."""
         engine, handshakes = self._engine, self._listeners.handshakes
         core = engine.core.inspect()
-        totals, mail = core.totals(engine.clock.wall()), self._mail.status()
+        totals, mail = core.totals(engine.wall()), self._mail.status()
         counters = Counter(self._metrics.counters)
         counters.update({f"live_{outcome}": count for outcome, count in totals["live"].items()})
         return Snapshot(
@@ -167,6 +167,7 @@ class Sampler:
 
     def _intake(self) -> Intake:
         engine, core = self._engine, self._engine.core
+        clock = engine.clock_state()
         return Intake(
             is_stopping=engine.is_stopping,
             store_failure=engine.committer.reason,
@@ -181,6 +182,7 @@ class Sampler:
             is_confirmed=core.view.serving,
             is_isolated=core.is_isolated,
             copies=core.copies,
+            wrong_clock_lead=clock.lead if clock.is_wrong else None,
         )
 
     def _faults(self, totals: Json) -> Faults:

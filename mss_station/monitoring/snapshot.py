@@ -46,6 +46,8 @@ class Intake:
     """Whether every station has confirmed this one as a member."""
     is_isolated: bool = False
     copies: int = 1
+    wrong_clock_lead: int | None = None
+    """The system clock's lead over the peers' time in microseconds, if they agree against it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ import zmq
 from roamcast.middleware.model.station_frames import LiveCast, LiveClock
 from roamcast.middleware.peer_link.clocks import INTERVAL, PeerClocks
 from roamcast.middleware.peer_link.core import Links
+from roamcast.middleware.peer_link.group_clock import GroupClock
 from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.live_queues import FairQueues, LiveOutput
 from roamcast.mss_station.system.clock import Clock
@@ -53,6 +54,7 @@ class LivePort:
         """The peers whose queue has dropped messages since its last turn."""
         self.output: LiveOutput[int, bytes] = LiveOutput(self._write, partial(metrics.count, "live_unsent"))
         self.now = clock.now
+        self.group_clock = GroupClock()
         self._links = links
         self._metrics = metrics
         self._clock = clock
@@ -97,12 +99,15 @@ class LivePort:
 
     def receive_clock(self, slot: int, frame: LiveClock) -> ClockOffset | None:
         """Handle a linked peer's clock reading. Return its offset if the reading completes a measurement."""
-        ahead = self._clocks.receive(slot, frame, *self._clock.both())
+        now, wall = self._clock.both()
+        ahead = self._clocks.receive(slot, frame, now, wall)
+        lead = frame.wall - wall if ahead is None else ahead
+        self.group_clock.observe(slot, lead, now, wall, is_measured=ahead is not None)
         return None if ahead is None else ClockOffset(ahead)
 
     def send_clocks(self) -> None:
         """Send the local clock reading to all peers if it is due. Call this about once a second."""
-        if (now := self._clock.now()) >= self._due:
+        if (now := self._clock.now()) >= self._due or self.group_clock.is_disputed:
             self._due = now + INTERVAL
             self._clocks.follow(frozenset(filter(self._links.is_linked, self._dealers)))
             for slot in self._dealers:

@@ -119,7 +119,7 @@ class StatusReport:
         engine, handshakes = self._engine, self._listeners.handshakes
         return {
             **self.collect_group(),
-            **engine.core.inspect().totals(engine.clock.wall()),
+            **engine.core.inspect().totals(engine.wall()),
             "health": self._sampler.health().to_json(),
             "limited_senders": engine.core.limited_senders(),
             "topics": engine.core.topic_totals(),

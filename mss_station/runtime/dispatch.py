@@ -117,7 +117,7 @@ class Dispatcher:
         Args:
             persisted: Whether the tick had a transaction. Only such ticks count for kill points.
             opened_at: The core's time in this tick, in monotonic microseconds. Live messages may have expired since.
-            wall: Its UTC time, in microseconds.
+            wall: Its UTC time, in microseconds. With 0, no message counts as expired.
 
         Raises:
             StoreDamaged: A payload fails its checksum; the station must stop.

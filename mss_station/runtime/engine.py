@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, cast
 
+from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
 from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
@@ -110,6 +111,10 @@ class Engine:
         self.is_linked = False
         """Whether enough peers have answered since the start that this station may assign message numbers."""
 
+        self._group_clock = peers.live.group_clock
+        self._group_clock.set_peers([info.slot for info in registry.stations()])
+        self._clock_state = TRUSTED
+        """The verdict on the system clock with which the latest tick began."""
         self._disk = disk
         self._store = store
         self._log = log
@@ -135,6 +140,8 @@ class Engine:
         """Whether the open tick leaves out the participants and the timers so far."""
         self._opened_at = self._wall = 0
         """The monotonic and the UTC time at which the tick began. The cores use these throughout the tick."""
+        self._system_wall = 0
+        """The system's UTC clock at that time. The participants get it, because they compare it with their peers'."""
         self._inputs = 0
         """The number of frames in the open tick. At `INPUTS_MAX`, the tick closes."""
         self._acks = 0
@@ -166,6 +173,7 @@ class Engine:
         loop.before_poll(self._measure_disk)
         loop.add_deadline(self._next_deadline)
         loop.add_deadline(lambda: self._housekeep_at)
+        loop.every_second(self._check_clock)
         loop.every_second(self._check_disk)
         loop.every_second(CollectionPacer().step)
 
@@ -240,6 +248,15 @@ class Engine:
         """Whether the core may have changed since the last commit."""
         return self._tick_open
 
+    def wall(self) -> int:
+        """Return the UTC time: that of the system clock, or the peers' time if that clock is wrong."""
+        return self._group_clock.read(*self.clock.both())
+
+    def clock_state(self) -> ClockState:
+        """Return the present verdict on the system clock."""
+        self.wall()
+        return self._group_clock.state
+
     def is_reachable(self, slot: int) -> bool:
         """Return whether a station is this one, or is linked and not silent. A power loss closes no socket."""
         is_live = self.core.topology(self.clock.now()).is_live(slot)
@@ -257,9 +274,12 @@ class Engine:
         core = self._current.core
         # Both clocks are read at one instant. If the process were paused between two readings, the core would see a
         # step of the wall clock, and would restart the live service with a quiet period.
-        now, wall = self.clock.both()
-        self._opened_at, self._wall = now, wall
-        core.begin(now, wall)
+        now, self._system_wall = self.clock.both()
+        self._opened_at, self._wall = now, self._group_clock.read(now, self._system_wall)
+        if self._group_clock.state is not self._clock_state:
+            self._clock_state = self._group_clock.state
+            self.peers.live.send_clocks()
+        core.begin(now, self._wall, self._clock_state)
         core.set_round_trips(self.peers.round_trips)
         if not is_routine or self._is_due(now):
             self._include_participants()
@@ -270,12 +290,12 @@ class Engine:
     def _is_due(self, now: int) -> bool:
         """Return whether a tick has work even without input."""
         due = earliest(self._timer_at, self.hosts.next_report(now))
-        return not self._primed or (due is not None and due <= now)
+        return not self._primed or self._group_clock.state is not self._clock_state or (due is not None and due <= now)
 
     def _include_participants(self) -> None:
         self._is_routine = False
         for participant in self._participants:
-            participant.begin(self._opened_at, self._wall)
+            participant.begin(self._opened_at, self._system_wall)
 
     def after_commit(self, callback: Callable[[bool], None]) -> None:
         """Call `callback` with True once the open tick is durable, or with False if the tick is rolled back.
@@ -443,14 +463,17 @@ class Engine:
     def _handle_links(self, now: int) -> None:
         while self.peers.lost:
             self.open_tick()
-            self.core.peer_lost(self.peers.lost.pop())
+            slot = self.peers.lost.pop()
+            self._group_clock.peer_lost(slot, *self.clock.both())
+            self.core.peer_lost(slot)
         for slot in self.peers.pop_newly_linked():
+            self._group_clock.observe(slot, self.peers.links.ahead(slot), *self.clock.both(), is_measured=False)
             self.open_tick()
             for participant in self._participants:
                 participant.peer_linked(slot, self.peers.links.ahead(slot))
             # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
             self.core.receive_peer(slot, claims_request(self._current.slot))
-        if not self.is_linked and self._may_assign_numbers(now):
+        if not self.is_linked and self._may_assign_numbers(now) and self._may_use_clock():
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
@@ -467,6 +490,15 @@ class Engine:
             return True
         slots = [info.slot for info in self._registry.stations()]
         return self.settings.failover and self.peers.have_running_peers_answered(slots)
+
+    def _may_use_clock(self) -> bool:
+        """Return whether the first entries may get this tick's time. One from the future raises every hybrid clock."""
+        is_outdated = self._tick_open and self._group_clock.state.lead != self._clock_state.lead
+        return not (self._group_clock.is_disputed or is_outdated)
+
+    def _check_clock(self) -> None:
+        self._group_clock.set_peers([info.slot for info in self._registry.stations()])
+        self._group_clock.run_timers(*self.clock.both())
 
     def _check_not_rolled_back(self) -> None:
         if self.peers.rollback_reason is not None:
@@ -541,8 +573,9 @@ class Engine:
         """Perform the effects of a durable tick. Return False if a payload could not be read back from the store."""
         for participant in tick.participants:
             participant.committed(self.peers)
+        wall = 0 if self._clock_state.is_in_doubt or self._clock_state.is_wrong else self._wall
         try:
-            self._dispatcher.perform(tick.effects, bool(tick.writes), self._opened_at, self._wall)
+            self._dispatcher.perform(tick.effects, bool(tick.writes), self._opened_at, wall)
         except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent
             self.committer.read_failed(error, self.clock.now())
             return False
@@ -561,7 +594,10 @@ class Engine:
     def _flush_output(self) -> None:
         if not self._tick_open:
             self.peers.flush(self.clock.now())
-        self._log.maintain()
+        self._log.maintain(self._trusts_system_clock)
+
+    def _trusts_system_clock(self) -> bool:
+        return self.clock_state() == TRUSTED
 
     # ---- reload ----
 

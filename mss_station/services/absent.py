@@ -68,7 +68,7 @@ class AbsentHosts:
             )
         if engine.core.is_joining or not (self._registry.catch_up.is_settled and engine.core.absences().is_informed()):
             raise StationStarting("this station is catching up, and may not know where all hosts are; try again")
-        return engine.clock.wall() - duration
+        return engine.wall() - duration
 
     def _last_seen(self, host: HostRecord) -> LastSeen:
         """Return the last evidence of a host's presence.
@@ -76,7 +76,7 @@ class AbsentHosts:
         A new key counts as evidence. A host whose station was lost is assumed to have stayed until the latest loss of a
         station.
         """
-        last = self._engine.core.absences().last_seen(host.number, self._engine.clock.wall())
+        last = self._engine.core.absences().last_seen(host.number, self._engine.wall())
         keys = [schema.host_key(host.name)]
         if last.is_orphan:
             keys += [schema.station_key(each.id) for each in self._registry.ended() if each.state == schema.LOST]

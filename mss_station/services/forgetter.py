@@ -109,7 +109,7 @@ class Forgetter:
     def _find_due_hosts(self) -> Generator[None, None, Marks]:
         """Return the hosts that are not live, and whose newest mark is older than `forget-after`."""
         entries = self._replicator.entries
-        before = self._engine.clock.wall() - int(self._registry.value(SETTING) or 0)
+        before = self._engine.wall() - int(self._registry.value(SETTING) or 0)
         marks: Marks = {}
         recent = set()
         for keys in _slices(list(entries), KEYS_PER_STEP):

@@ -111,7 +111,6 @@ class MembershipService:
         self._advertise()
         for record in self._registry.ended():
             if self._is_release_due(record):
-                engine.open_tick()
                 engine.core.release_station(record.slot)
         self._publish_own_state()
         self._republish_endings()
@@ -154,8 +153,11 @@ class MembershipService:
         if record.state != LOST or record.slot not in view.closed or record.slot in view.released:
             return False
         lost_at = engine.replicator.entries[schema.station_key(record.id)].version.time
+        if engine.wall() - lost_at < settings.away_max:
+            return False
+        engine.open_tick()  # only a tick notices a jump
         settled = engine.clock.now() - engine.core.clock_jumped_at >= settings.clock_settle
-        return settled and self._registry.catch_up.is_settled and engine.clock.wall() - lost_at >= settings.away_max
+        return settled and self._registry.catch_up.is_settled
 
     # ---- from the core to the configuration ----
 

@@ -65,9 +65,7 @@ class Sponsor:
         if reason is not None:
             raise CannotInvite(f"{self._id} cannot invite now: {reason}")
         engine.open_tick()
-        token, writes = self._invitations.issue(
-            self._local.config.info, self._highest_slot(), engine.clock.wall(), valid
-        )
+        token, writes = self._invitations.issue(self._local.config.info, self._highest_slot(), engine.wall(), valid)
         engine.core.persist(*writes)
         return token
 
@@ -86,8 +84,9 @@ class Sponsor:
         """Drop the invitations that have expired, or whose station has linked with its own key."""
         links = self._engine.peers.links
         linked = [info.generation for info in self._registry.stations() if links.is_linked(info.slot)]
-        wall = self._engine.clock.wall()
-        self._persist((*self._invitations.expire(wall), *self._invitations.arrived(linked)))
+        wall = self._engine.wall()
+        expired = self._invitations.expire(wall) if self._engine.clock_state().allows_expiry else ()
+        self._persist((*expired, *self._invitations.arrived(linked)))
         for generation, request in list(self._pending.items()):
             if not self._invitations.admits(request.key, wall):
                 del self._pending[generation]
@@ -111,7 +110,7 @@ class Sponsor:
         if old is not None and old.state not in schema.ENDED and old.generation == join.generation:
             self._answer_when_durable(request)  # it has been admitted, and uses its new key
             return
-        if old is not None and not self._invitations.admits(key, self._engine.clock.wall()):
+        if old is not None and not self._invitations.admits(key, self._engine.wall()):
             if (refused := self._replace(old, request)) is not None:
                 self._port.answer(channel, refused)
             return
@@ -132,7 +131,7 @@ class Sponsor:
         The key of a station that has been removed for any other reason must not bring it back.
         """
         engine = self._engine
-        wall = engine.clock.wall()
+        wall = engine.wall()
         if old.state in schema.ENDED:
             text = (
                 f"{old.id} is {old.state}, so its key is invalid. If another station has replaced it, this copy is not "
@@ -181,7 +180,7 @@ class Sponsor:
         self._answer_when_durable(request)
 
     def _refusal(self, request: JoinRequest) -> JoinRefused | None:
-        refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.clock.wall())
+        refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.wall())
         refused = refused or self._too_old(request.join)
         return refused or refusal(request.join, self._registry.members(), self._engine.is_reachable)
 
