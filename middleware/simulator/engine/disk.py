@@ -182,6 +182,8 @@ def copy_state(state: DurableState) -> DurableState:
         lan=copy_lan(state.lan),
         host_states=dict(state.host_states),
         duplicates=dict(state.duplicates),
+        unexplained=set(state.unexplained),
+        topic_drafts=dict(state.topic_drafts),
         backlog=MemoryBacklog(state.backlog.following(0, sys.maxsize)),
     )
 

@@ -147,9 +147,9 @@ class StationNode:
         self._topics = (0, Topics())
         self._late: LateConfiguration | None = None
 
-    def delay_configuration(self, rng: Random, delay: int) -> None:
+    def delay_configuration(self, rng: Random, delay: int, lags: bool) -> None:
         """Let the configuration arrive in pieces, for up to `delay` microseconds after each start."""
-        self._late = LateConfiguration(self._world, rng, delay, self.put, lambda: self._topics[1])
+        self._late = LateConfiguration(self._world, rng, delay, self.put, lambda: self._topics[1], lags)
 
     # ---- process ----
 
@@ -463,7 +463,11 @@ class StationNode:
             self.disk.sync()
             self._forgetting = [number for number in self._forgetting if number in self.disk.state.hosts]
         if self._late is not None and core.begin_denial_check():
-            self._late.begin_check()
+            self._late.begin_check("end_denial_check")
+        if self._late is not None and core.begin_refusal_check():
+            self._late.begin_check("end_refusal_check")
+        if self._late is not None and core.has_unexplained:
+            self._late.ask_sources(core)
         deadline = core.next_deadline()
         self._timers_at = None if deadline is None else deadline + self._zero
         if deadline is not None:

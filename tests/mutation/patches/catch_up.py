@@ -34,13 +34,18 @@ MUTANTS = (
     Mutant(
         "mixture_spreads",
         "The provisional entries of a peer count as complete.",
-        Edit(CATCH_UP, "CatchUp.receive", "progress.has_provisional", "False"),
+        Edit(CATCH_UP, "_provisional_sources", "progress.has_provisional", "False"),
     ),
     # The station's core.
     Mutant(
         "refuses_while_behind",
         "A message is refused although its recipient or permission may be on its way.",
-        Edit(UPLINK, "Uplink._data", "self._awaits_configuration(session, frame)", "False"),
+        Edit(UPLINK, "Uplink._data", "catch_up.is_behind and self._awaits_configuration(session, frame)", "False"),
+    ),
+    Mutant(
+        "refuses_unchecked",
+        "A station that may lag refuses a message without asking its peers.",
+        Edit(UPLINK, "Uplink._data", "catch_up.may_lag and not is_checked", "False"),
     ),
     Mutant(
         "leave_overtakes_held",

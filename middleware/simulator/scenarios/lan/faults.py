@@ -17,6 +17,8 @@ from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.lan import REMOVED, LanDriver, membership, membership_key
 from roamcast.middleware.simulator.scenarios.lan.options import LanOptions
 
+BURST_MAX = 15
+
 
 class RunParts(Protocol):
     """The parts of a run that the adversary uses."""
@@ -60,6 +62,9 @@ class Adversary:
             world.at(rng.randint(0, end), self._update, rng)
         for node in parts.nodes if options.night else ():
             world.at(parts.night_start - rng.randint(1, options.timeout), self._put_something, node, rng)
+        rng = self._rng("bursts")
+        for _ in range(options.bursts):
+            world.at(rng.randint(0, end), self._burst, rng)
         rng = self._rng("marks")
         for _ in range(options.updates // 4):
             world.at(rng.randint(0, end), self._ask_for_marks, rng)
@@ -117,6 +122,19 @@ class Adversary:
         self.put(node, key, self._value(rng))
         if rng.random() < self.parts.options.doubles:
             self.put(rng.choice((node, rng.choice(awake))), key, self._value(rng))
+
+    def _burst(self, rng: Random) -> None:
+        """Make many updates in one tick of a running node, and another update while they are being sent."""
+        options = self.parts.options
+        updates = {self._key(rng): self._value(rng) for _ in range(min(options.keys, BURST_MAX))}
+        if awake := [node for node in self.parts.nodes if node.core is not None]:
+            node = rng.choice(awake)
+            try:
+                node.act(lambda core: [core.put(key, value) for key, value in updates.items()])
+            except LanRefused:
+                self.refused += 1
+            if (later := self.parts.world.now + rng.randint(1, options.timeout)) <= self.parts.schedule.end:
+                self.parts.world.at(later, self._put_something, node, rng)
 
     def _ask_for_marks(self, rng: Random) -> None:
         """Let a node confirm its configuration, as before it ends a subscription, or offer it, as before it retires."""

@@ -63,6 +63,8 @@ class LanOptions(RunOptions):
     """Whether a young backup is restored with its clock. Never with `night`: a node could not detect its absence."""
     night: bool
     """Whether all nodes are off once for longer than `stale_after`."""
+    bursts: int
+    """Number of ticks in which a node rewrites many keys, which it then sends as a batch."""
     purges: bool
     """Whether tombstones are purged."""
 
@@ -136,6 +138,7 @@ def draw_lan(seed: int, overrides: Mapping[str, Any] | None = None) -> LanOption
         "updates": between("updates", 5, 30) * (2 if keys > 8 else 1),
         "deletes": pick("deletes", 0.25, 0.5) if backup else pick("deletes", 0.0, 0.25, 0.5),
         "doubles": pick("doubles", 0.0, 0.2),
+        "bursts": pick("bursts", 0, 3, 8),
         "crashes": pick("crashes", 0, 0, 2, 6),
         "crash_per_effect": pick("crash_per_effect", 0.0, 0.0, 0.002, 0.02),
         "slow": pick("slow", False, False, False, True),

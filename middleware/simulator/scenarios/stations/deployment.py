@@ -91,7 +91,7 @@ class Deployment:
         if options.lean_blind:
             node.placement = header_only
         if options.catch_up:
-            node.delay_configuration(stream(self._seed, f"catch up {slot}"), options.catch_up)
+            node.delay_configuration(stream(self._seed, f"catch up {slot}"), options.catch_up, options.lags)
         node.check_delivery = check_permissions
         node.live_loss = options.live_loss
         node.live_slow = options.live_slow

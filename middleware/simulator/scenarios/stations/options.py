@@ -135,6 +135,8 @@ class Options(RunOptions):
     """Probability that a retained message is empty and so clears the topic's retained message."""
     changes_count: int
     """Subscriptions and unsubscriptions."""
+    lags: bool
+    """Whether a station that lacks a part of the configuration (`catch_up`) takes itself to be in step."""
     catch_up: int
     """The longest time for which a started station lacks parts of its configuration; 0 if it never does."""
     rights_count: int
@@ -433,6 +435,7 @@ def _draw_topics(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "clear": pick("clear", 0.0, 0.0, 0.2),
         "changes_count": source.integer("changes", 4, 40) if topics else 0,
         "rights_count": pick("rights", 0, 0, 3, 8, 15) if topics else 0,
+        "lags": pick("lags", False, True),
         "catch_up": pick("catch_up", 0, 5 * MS, 50 * MS, 200 * MS) if topics or scenario == "group" else 0,
         "rights_spread": pick("rights_spread", 0, 5 * MS, 50 * MS, 400 * MS),
         "presence": bool(topics) and pick("presence", True, False),

@@ -46,9 +46,10 @@ def test_equal_nodes_send_only_digests_and_end_marks_at_the_start(lan):
     lan.stop("b")
     lan.start("b")
     lan.deliver()
-    assert len(lan.sent) == 6
+    assert len(lan.sent) == 8
     for peer in "ac":
-        assert list(map(parts, lan.packets("b", peer))) == ["s", ""] and list(map(parts, lan.packets(peer))) == ["s"]
+        assert list(map(parts, lan.packets("b", peer))) == ["s", ""]
+        assert [(parts(packet), packet.step.is_in_step) for packet in lan.packets(peer)] == [("s", False), ("", True)]
     lan.forget()
     lan.run(20 * lan.settings.exchange_interval)
     assert lan.sent == []

@@ -4,26 +4,28 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import schema
-from roamcast.mss_station.config.inquiries import REPEAT_AFTER, STALLED_AFTER, Inquiries, Inquiry
+from roamcast.mss_station.config.replicator import LAN_SETTINGS
+from roamcast.mss_station.services.peer_checks import NewKeys
 from tests.unit.mss_station.config.replicating_stations import ANN, Pair, Station
 
 KEY = schema.host_key("ann")
 RIVAL = replace(ANN, number=2 << 32 | 1, slot=2)
 
 
-def inquire(station: Station) -> Inquiry:
-    inquiry = station.port.inquiries.begin([KEY], {"s2": True})
-    station.tick()
+def inquire(station: Station) -> NewKeys:
+    inquiry = NewKeys(station.port, [KEY])
+    inquiry.written()
+    station.tick(lambda port: inquiry.ask())
     return inquiry
 
 
-def carry_until_answered(both: Pair, inquiry: Inquiry, rng: random.Random) -> None:
-    while inquiry.questions:
+def carry_until_answered(both: Pair, inquiry: NewKeys, rng: random.Random) -> None:
+    while inquiry.awaited():
         source, target = rng.choice([way for way in ((both.one, both.other), (both.other, both.one)) if way[0].sent])
         target.receive(source.slot, source.sent.pop(0))
 
@@ -39,7 +41,7 @@ def test_after_the_answer_both_have_the_entry_whatever_was_queued_before_it(pair
 
 
 def test_an_acknowledgement_that_overtakes_the_winner_is_no_answer(pair, seed):
-    pair.other.now += REPEAT_AFTER
+    pair.other.now += SECOND
     pair.other.tick(lambda port: port.put("other/in-flight", b""))
     pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
     pair.one.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
@@ -53,45 +55,25 @@ def test_a_peer_without_the_key_answers_in_one_round_trip(pair):
     assert pair.other.receive(1, question) == ([], [])
     for frame in pair.other.taken():
         pair.one.receive(2, frame)
-    assert not inquiry.questions
-
-
-def test_a_peer_is_awaited_until_it_is_down():
-    inquiries, reachable = Inquiries(), {"silent": True, "down": False}
-    first = inquiries.begin([KEY], reachable)
-    assert list(first.questions) == ["silent"] and not inquiries.is_in_minority(tuple(reachable))
-    inquiries.end(first)
-    second = inquiries.begin([KEY], reachable)
-    assert list(second.questions) == ["silent"], "a missing answer does not excuse it from the next inquiry"
-    inquiries.set_reachable(dict.fromkeys(reachable, False))
-    assert not second.questions and inquiries.is_in_minority(tuple(reachable))
-    assert not inquiries.is_in_minority(("down",)), "the survivor of two stations must outrank the one that crashed"
-
-
-@pytest.mark.parametrize("writer", ["one", "other"])
-def test_an_inquiry_goes_ahead_of_a_transfer_in_either_direction(pair, seed, writer):
-    station = getattr(pair, writer)
-    station.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(1_000)])
-    station.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
-    carry_until_answered(pair, inquire(pair.one), random.Random(seed))
-    assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == ANN
-    assert min(len(pair.one.disk.entries), len(pair.other.disk.entries)) < 500
+    assert not inquiry.awaited()
 
 
 def test_a_running_peer_that_acknowledges_nothing_is_left_out_and_its_hosts_win(pair):
     one, inquiry = pair.one, inquire(pair.one)
-    one.now += STALLED_AFTER
-    one.tick()
-    one.port.inquiries.set_reachable({"s2": True})
+    one.in_transit = True
+    for _ in range(LAN_SETTINGS.silent_after // LAN_SETTINGS.packet_timeout + 1):
+        assert inquiry.awaited() == ["s2"]
+        one.now += LAN_SETTINGS.packet_timeout
+        one.tick(lambda port: port.catch_up.delayed("s2"))
     one.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
-    assert not inquiry.questions and one.disk.entries[KEY].version.time == 0
+    assert not inquiry.awaited() and one.disk.entries[KEY].version.time == 0
     pair.settle()
-    assert inquire(one).questions
+    assert inquire(one).awaited() == ["s2"]
 
 
 def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):
     pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
-    pair.one.now += REPEAT_AFTER
+    pair.one.now += SECOND
     pair.one.tick(lambda port: port._node.put(KEY, schema.host_value(ANN), yields=True))
     pair.one.tick(lambda port: port.put(KEY, schema.host_value(replace(ANN, rekeys=1))))
     assert pair.one.port.entries[KEY].version.written_at > pair.other.port.entries[KEY].version.written_at
@@ -100,25 +82,33 @@ def test_a_new_key_does_not_make_a_yielding_enrolment_win(pair):
 
 
 @pytest.mark.parametrize("is_relinked", [False, True])
-def test_a_packet_that_was_made_before_the_question_is_no_answer(is_relinked):
-    inquiries = Inquiries()
+def test_a_packet_that_was_made_before_the_question_is_no_answer(pair, seed, is_relinked):
+    pair.one.tick(lambda port: port.fetch())
+    pair.other.receive(1, *pair.one.taken())
+    pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
     if is_relinked:
-        inquiries.received("peer", has_own_record=True, is_full=False)
-        inquiries.start_over("peer")
-    inquiry = inquiries.begin(["hosts/ada"], {"peer": True})
-    inquiries.sent("peer", SimpleNamespace(number=1, want=("hosts/ada",)), is_full=False)
-    inquiries.acknowledged("peer", 1)
-    for has_own_record, is_open in ((True, True), (False, True), (True, False)):
-        inquiries.received("peer", has_own_record=has_own_record, is_full=False)
-        inquiries.commit()
-        assert bool(inquiry.questions) == is_open
+        pair.one.tick(lambda port: port.peer_linked(2, 0))
+    carry_until_answered(pair, inquire(pair.one), random.Random(seed))
+    assert pair.one.directory.named("ann") == RIVAL
 
 
-def test_the_first_inquiry_on_a_new_link_is_answered_by_its_repetition(pair):
-    pair.one.tick(lambda port: port.peer_linked(2, 0))
+def test_an_inquiry_is_repeated_after_a_rollback(pair):
     inquiry = inquire(pair.one)
+    pair.one.roll_back()
+    assert not inquiry.is_asked()
+    pair.one.tick(lambda port: inquiry.ask())
+    assert inquiry.awaited() == ["s2"]
     pair.settle()
-    pair.one.now += REPEAT_AFTER
-    pair.one.tick()
-    pair.settle()
-    assert not inquiry.questions
+    assert not inquiry.awaited()
+
+
+def test_a_batch_is_confirmed_only_when_the_peer_has_stored_it(pair):
+    one, other = pair.one, pair.other
+    one.tick(lambda port: [port.put(f"other/{number}", b"") for number in range(250)])
+    confirmed = []
+    while one.sent:
+        other.receive(1, *one.taken())
+        one.receive(2, *other.taken())
+        is_confirmed = one.port.confirmations.has("s2", 1, (), inherited=False)
+        confirmed.append((is_confirmed, "other/0" in other.disk.entries))
+    assert confirmed == [(False, False), (False, False), (True, True)]
