@@ -126,6 +126,7 @@ nav:
           - internals/causal-broadcast.md
           - internals/custody.md
           - internals/failover.md
+          - internals/clocks.md
           - internals/subscriptions.md
           - internals/membership.md
           - internals/restore.md
