@@ -68,6 +68,8 @@ def _station_lines(status: Json) -> Iterator[str]:
         f"write-ahead log {format_bytes(store['wal_bytes'])}, {format_bytes(store['free_bytes'])} free on disk, "
         f"commit p99 {store['commit_p99_ms']} ms"
     )
+    problems = status.get("health", {}).get("problems", ())
+    yield from (problem["text"] for problem in problems if problem["kind"] == "disk_slow")
 
 
 def _failover_lines(status: Json) -> Iterator[str]:
@@ -148,6 +150,8 @@ def _catch_up_lines(catch_up: Json | None) -> Iterator[str]:
             f"delivery to {counted(paused, 'host')} is paused until the configuration is complete, because a "
             "subscription lacks its permission"
         )
+    for id in catch_up.get("awaited", ()):
+        yield f"{id} may have that permission: start {id}, repeat the grant here, or declare {id} lost"
 
 
 def _topics_line(topics: Json) -> str:
@@ -289,11 +293,16 @@ def _links_table(links: list[Json]) -> str:
             "never" if link["heard_s"] is None else f"{link['heard_s']:.1f} s ago",
             link["starts"],
             _PUBSUB_DIRECTIONS[link["published_to"], link["published_from"]],
-            link["refusal"] or link["reason"],
+            _link_problem(link),
         ]
         for link in links
     ]
     return format_table(["peer", "state", "last frame", "starts", "PUB/SUB", "problem"], rows, ROWS_SHOWN)
+
+
+def _link_problem(link: Json) -> str:
+    problem: str = link["refusal"] or link["reason"]
+    return f"{problem} (dialling {link['endpoint']})" if problem and link.get("endpoint") else problem
 
 
 def _streams_table(streams: list[Json], names: Names) -> str:

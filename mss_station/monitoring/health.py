@@ -22,6 +22,8 @@ from roamcast.transport.plain_text import printable
 
 STUCK_AFTER: Final = 10 * SECOND
 """The age of the latest snapshot at which the event loop counts as stuck. The loop takes one every second."""
+SYNCS_PER_SNAPSHOT: Final = 5
+"""The syncs that may lie between two snapshots: of a commit, a checkpoint and the delivery log."""
 ANSWER_TIMEOUT_S: Final = 10.0
 
 
@@ -58,6 +60,7 @@ class ProblemKind(StrEnum):
     CLUSTERS_PARTED = "clusters_parted"
     SENDERS_LIMITED = "senders_limited"
     STREAM_STALLED = "stream_stalled"
+    DISK_SLOW = "disk_slow"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +98,8 @@ def assess(snapshot: Snapshot | None, now: int) -> Health:
     """Judge a station by its latest snapshot, which is None while it starts. `now` is monotonic microseconds."""
     if snapshot is None:
         return Health(Reason.STARTING, "the station is opening its store")
-    if (age := now - snapshot.taken_at) >= STUCK_AFTER:
+    sync = min(round((snapshot.faults.slow_sync_s or 0) * SECOND), STUCK_AFTER)
+    if (age := now - snapshot.taken_at) >= STUCK_AFTER + SYNCS_PER_SNAPSHOT * sync:
         return Health(Reason.STUCK, f"the station's loop has not run for {age // SECOND} s; check its disk and CPU")
     reason, text = next(_obstacles(snapshot), (None, "the station accepts messages"))
     return Health(reason, text, tuple(_problems(snapshot)))
@@ -118,7 +122,10 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         off = f"{round(abs(lead) / SECOND)} s {'ahead of' if lead > 0 else 'behind'}"
         yield Reason.CLOCK_WRONG, f"the clock of this station is {off} those of its peers; synchronise it"
     if intake.awaits_peer:
-        remedy = "start a peer, or wait for one; use `run --alone` only if all of them will stay down"
+        remedy = (
+            "start a peer, or wait for one; if their addresses have changed, list the new ones under [routes] in "
+            "station.toml and restart; use `run --alone` only if all of them will stay down"
+        )
         yield Reason.AWAITING_PEER, f"no peer station has answered since the start; {remedy}"
     if intake.catching_up is not None:
         yield Reason.CATCHING_UP, intake.catching_up
@@ -136,7 +143,8 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
     faults = snapshot.faults
     for peer in snapshot.peers:
         if not peer.is_up:
-            yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}")
+            dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
+            yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}{dialled}")
     if faults.is_config_stale:
         yield Problem(ProblemKind.CONFIG_STALE, "the configuration is stale: changes wait for an up-to-date peer")
     if faults.config_incomplete:
@@ -161,6 +169,9 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
         origin = names.get(slot, f"slot {slot}")
         text = f"messages of {origin} are missing and do not arrive; check the stations that have them, and this disk"
         yield Problem(ProblemKind.STREAM_STALLED, text)
+    if faults.slow_sync_s is not None:
+        cause = f"the disk is slow: a sync takes {faults.slow_sync_s:.1f} s, which delays messages"
+        yield Problem(ProblemKind.DISK_SLOW, f"{cause}; check the disk and the other programs that use it")
 
 
 def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:

@@ -196,6 +196,7 @@ class Sampler:
             live=totals["live_refused"],
             parted_clusters=() if clusters is None else tuple(map(tuple, clusters["parted"])),
             limited_senders=len({limit["host"] for limit in self._engine.core.limited_senders()}),
+            slow_sync_s=self._store.slow_sync_s(),
             stalled_streams=self._stalls.slots(self._engine.clock.now()),
         )
 
@@ -220,6 +221,7 @@ class Sampler:
                 starts=link["starts"],
                 missing=max(0, stream["known"] - stream["stored"]),
                 waiting=stream["waiting"],
+                endpoint=link["endpoint"],
                 mail_pending=pending.get(slot, 0),
             )
             peers.append(peer)
@@ -243,11 +245,12 @@ class Sampler:
 
 
 def link_states(engine: Engine) -> list[Json]:
-    """Return the state of the link to each peer, with the reason for its last failure and its round trip."""
+    """Return the state of the link to each peer, with its address, its last failure and its round trip."""
     peers = engine.peers
     links: list[Json] = peers.links.status(engine.clock.now())
     for link in links:
         round_trip = peers.round_trips.get(link["slot"])
+        link["endpoint"] = peers.endpoints.get(link["slot"], "")
         link["reason"] = peers.reasons.get(link["slot"], "")
         link["round_trip_s"] = None if round_trip is None else round_trip / SECOND
     return links

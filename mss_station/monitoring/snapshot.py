@@ -71,6 +71,8 @@ class Peer:
     """The peer's log entries that wait here for a causal predecessor."""
     mail_pending: int
     """Station mail that the peer has not acknowledged."""
+    endpoint: str = ""
+    """The address that this station dials."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +116,8 @@ class Faults:
     stalled_streams: tuple[int, ...] = ()
     """The slots of the stations whose entries are known to exist, but have stopped arriving."""
     config_incomplete: str | None = None
+    slow_sync_s: float | None = None
+    """The seconds that a sync takes, while the disk is slow."""
 
 
 @dataclass(frozen=True, slots=True)

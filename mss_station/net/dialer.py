@@ -121,6 +121,7 @@ class Dialer:
                 addresses = AddressCycle(endpoint, self._loop.run_timers_soon)
                 self._known[slot] = _Peer(slot, info.id, endpoint, info.key, addresses)
                 self._try_next_address(self._known[slot])
+        self._peers.endpoints = {slot: peer.endpoint for slot, peer in self._known.items()}
         self._peers.pubsub.update_publisher()
 
     def retry(self) -> None:

@@ -96,6 +96,8 @@ class PeerPort:
         self.live = live
         self.pubsub = pubsub
         self.joins = JoinPort(metrics, self._send_on)
+        self.endpoints: dict[int, str] = {}
+        """By slot: the address that the dialer tries, before any name lookup."""
         self.reasons: dict[int, str] = {}
         """By slot: why the DEALER is not connected. Connected peers are absent."""
         self.failures: dict[int, str] = {}

@@ -116,6 +116,12 @@ class Committer:
             self.state, self.reason = RESERVE, NO_ROOM
         return self.state != before
 
+    def log_slow_disk(self) -> None:
+        """Log a warning, at a limited rate, while the store's syncs are slow."""
+        if (seconds := self._store.slow_sync_s()) is not None:
+            text = f"a sync takes {seconds:.1f} s; check the disk and the other programs that use it"
+            self._metrics.line(logging.WARNING, "disk_slow", text, fields={"sync_s": round(seconds, 1)})
+
     def _log_failure(self, now: int) -> None:
         self._log_at = now + LOG_INTERVAL
         effect = "no messages are accepted" if self.state == RESERVE else "no input is accepted"

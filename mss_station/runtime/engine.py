@@ -651,6 +651,7 @@ class Engine:
 
     def _check_disk(self) -> None:
         """Retry a failed store, measure the free space, and update the core's backpressure."""
+        self.committer.log_slow_disk()
         recovered = self.committer.probe(self.clock.now())
         if self.committer.state == CLOSED:
             return

@@ -17,6 +17,7 @@ that deletions can always commit. `restore_reserve` recreates the reserve, shrin
 from __future__ import annotations
 
 import sqlite3
+import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -54,6 +55,7 @@ from roamcast.mss_station.store.reserve import Reserve, free_bytes
 from roamcast.mss_station.store.secure_deletion import SecureDeletion
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
+from roamcast.mss_station.store.sync_times import SyncTimes
 from roamcast.mss_station.store.tail import PutTail, load_tail
 from roamcast.mss_station.system.memory import long_lived
 
@@ -90,6 +92,7 @@ class Store:
         self._directory = directory
         self._path = directory / STORE_NAME
         self._connection = connection
+        self._sync_times = SyncTimes()
         self._reserve = Reserve(directory)
         self._space = Space(connection, self._path, self._reserve)
         self._secure_deletion = SecureDeletion(connection, self._space)
@@ -315,6 +318,7 @@ class Store:
                 floors = {}
             elif floors or collector.is_behind():
                 deleted = collector.remove(connection, floors)
+            began, cpu_before = time.monotonic(), time.thread_time()
             # The writes become durable here. With synchronous = FULL, SQLite syncs the write-ahead log first.
             connection.execute("COMMIT")
         except BaseException as error:
@@ -323,11 +327,17 @@ class Store:
             if isinstance(error, sqlite3.Error):
                 raise failure(error, self._path) from error
             raise
+        now = time.monotonic()
+        self._sync_times.add(now - began, time.thread_time() - cpu_before, now)
         self._collector = collector
         if floors or deleted:
             collector.accept(floors, deleted)
         if deleted or any(not isinstance(part, Batch) or part.deletes_payloads() for part in parts):
             self._secure_deletion.note_deletion()
+
+    def slow_sync_s(self) -> float | None:
+        """Return the seconds that a commit waits for the disk, if recent commits have repeatedly waited long."""
+        return self._sync_times.slow_s(time.monotonic())
 
     def checkpoint(self) -> bool:
         """Copy the write-ahead log into the database and truncate it, without waiting for other connections.

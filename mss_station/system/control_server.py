@@ -119,7 +119,7 @@ class ControlServer:
             raise ControlError(f"{self._path}: cannot create the control socket ({error.strerror})") from error
         self._listener.listen(BACKLOG)
         self._listener.setblocking(False)
-        loop.add_reader(self._listener.fileno(), self._accept)
+        loop.add_reader(self._listener.fileno(), self._accept, last=True)  # after the clients that have disconnected
         loop.before_poll(self._flush)
 
     def _accept(self) -> None:
@@ -135,6 +135,7 @@ class ControlServer:
             return
         client = self._clients[connection.fileno()] = Client(connection, self._clock)
         self._watch(client, zmq.POLLIN)
+        self._serve(client, zmq.POLLIN)  # with a slow disk, the next poll may be many seconds away
 
     def _watch(self, client: Client, events: int) -> None:
         self._loop.watch(client.connection.fileno(), events, partial(self._serve, client))

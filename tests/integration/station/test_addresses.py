@@ -197,3 +197,29 @@ def test_a_stored_malformed_address_costs_only_its_link(
             assert main(["config", action, path, "stations/s2"]) == 0
     shown = capsys.readouterr().out + "".join(caplog.messages)
     assert "bad_address" in shown and shown.replace("\n", "").isprintable()
+
+
+def test_a_group_with_only_new_addresses_names_the_old_ones_and_forms_through_routes(
+    make_group: MakeGroup, capsys: pytest.CaptureFixture[str]
+) -> None:
+    group = make_group(3)
+    old = read_station(group.path("s2")).info.stations
+    new = {name: f"tcp://127.0.0.1:{free_port()}" for name in group.names}
+    for name, address in new.items():
+        edit(group, name, {"stations": address})
+        group.start(name)
+    until(lambda: link(group.running["s1"])["reason"] == "unreachable", "s1 has tried s2")
+    capsys.readouterr()
+    assert main(["health", str(group.path("s1"))]) == 1
+    health = capsys.readouterr().out
+    assert f"no link to s2: unreachable (dialling {old})" in health
+    assert "[routes]" in health
+    assert main(["status", str(group.path("s1"))]) == 0
+    assert old in capsys.readouterr().out
+
+    group.running["s1"].stop()
+    with (group.path("s1") / "station.toml").open("a") as file:
+        file.write(f'\n[routes]\ns2 = "{new["s2"]}"\ns3 = "{new["s3"]}"\n')
+    group.start("s1")
+    stations = group.running.values()
+    until(lambda: all(each["linked"] for one in stations for each in one.status()["links"]), "the group has formed")

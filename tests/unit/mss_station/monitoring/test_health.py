@@ -24,6 +24,7 @@ from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snaps
         (Intake(is_log_stalled=True, is_disk_low=True, backpressure="log"), Reason.LOG_STALLED),
         (Intake(is_disk_low=True, backpressure="disk"), Reason.DISK_LOW),
         (Intake(backpressure="the log is full"), Reason.BACKPRESSURE),
+        (Intake(wrong_clock_lead=-(10**9), awaits_peer=True), Reason.CLOCK_WRONG),
         (Intake(is_confirmed=False), Reason.UNCONFIRMED),
         (Intake(is_isolated=True, copies=2), Reason.NO_SECOND_COPY),
     ],
@@ -47,8 +48,15 @@ def test_no_snapshot_means_starting_and_an_old_one_stuck() -> None:
     assert assess(snapshot(), STUCK_AFTER).reason is Reason.STUCK
 
 
+@pytest.mark.parametrize("sync_s", [10, 1_000])
+def test_a_loop_that_waits_for_a_slow_disk_is_stuck_only_after_a_minute(sync_s: float) -> None:
+    slow = snapshot(faults=Faults(slow_sync_s=sync_s))
+    assert assess(slow, 6 * STUCK_AFTER - 1).ready
+    assert assess(slow, 6 * STUCK_AFTER).reason is Reason.STUCK
+
+
 def test_every_kind_of_problem_leaves_the_station_ready() -> None:
-    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,), "a part")
+    faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,), "a part", 0.3)
     health = assess(snapshot(faults=faults, peers=(SOUTH_DOWN,)), 0)
     assert health.ready and [problem.kind for problem in health.problems] == list(ProblemKind)
 
