@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import islice
 
 from roamcast.middleware.custody.round_robin import RoundRobinScan
 from roamcast.middleware.custody.sessions import Sessions
@@ -23,9 +24,13 @@ from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import backlog_size, from_acknowledged, pending_entries
 
+RELEASED = "its station was lost and released"
+"""The only cause of an expiry that depends on no limit."""
 HOST_COST = 5
 EXPIRY_COST = 100
 """The costs of checking and of expiring a host, in the units of `custody.retention`."""
+CHECKED_PER_TICK = 40
+"""The number of hosts that one tick expires after a check."""
 
 
 def has_expired(name: str) -> str:
@@ -47,6 +52,9 @@ class Expiry:
         """The view at that sweep."""
         self._swept_at = 0
         """The monotonic time of that sweep."""
+        self._is_informed = False
+        """Whether that sweep knew of the hosts' sessions at other stations."""
+        self._denials = sessions.subscriptions.denials
         self._orphaned_at: dict[int, int] = {}
         """The monotonic time since which this station has been in charge of each host for which it has no record."""
 
@@ -65,6 +73,7 @@ class Expiry:
         previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
+        self._is_informed = is_informed and not station.was_frozen_since(previous_at)
         for host in self.scan.visit(station.registry.states, grown):
             state = station.registry.states[host]
             # Suppose that this station is frozen for longer than `away_max`, while one of its hosts attaches elsewhere.
@@ -72,11 +81,31 @@ class Expiry:
             # check for a freeze, it would expire that host before it had read the entry about the new session.
             cause = self._cause(state, is_informed and not station.was_frozen_since(previous_at))
             if cause is not None and station.may_write:
-                self.expire(state, cause)
+                if station.catch_up.may_lag and cause != RELEASED:  # a peer may have a higher limit
+                    self._denials.add_expiry(host)
+                else:
+                    self.expire(state, cause)
                 self.scan.found_work()
             elif self._is_superseded(state) and station.may_write:
                 station.publish([HostProgress(host, 0, floor=station.vector(), life=state.life + 1)])
             yield HOST_COST if cause is None else EXPIRY_COST
+
+    def next_deadline(self) -> int | None:
+        """Return the monotonic time at which `run_timers` has work, or None."""
+        return self.station.now if self._denials.checked_expiries else None
+
+    def run_timers(self) -> None:
+        """Expire some of the hosts that still exceed a limit after a check (`delivery.denials`)."""
+        station, checked = self.station, self._denials.checked_expiries
+        if not checked:
+            return
+        all_live = all(station.fifo.is_live(peer, station.now) for peer in station.fifo.peers)
+        is_unchanged = all_live and station.view is self._view and not station.was_frozen_since(self._swept_at)
+        for host in list(islice(checked, CHECKED_PER_TICK)):
+            del checked[host]
+            state = station.registry.states.get(host)
+            if state and station.may_write and (cause := self._cause(state, self._is_informed and is_unchanged)):
+                self.expire(state, cause)
 
     def _is_superseded(self, state: HostState) -> bool:
         """Return whether this station must expire a host number that has lost its name to a concurrent enrolment.
@@ -120,7 +149,7 @@ class Expiry:
         if (station.view.successor_of(state.home) or min(station.view.living)) != station.own or not is_informed:
             return None
         if state.home in station.view.released:
-            return "its station was lost and released"
+            return RELEASED
         away_from = self._orphaned_at.setdefault(host, station.now)
         away_since = (
             max(state.since, station.wall - (station.now - away_from)) if state.home in station.view.final else 0
@@ -139,8 +168,12 @@ class Expiry:
         station = self.station
         if not station.catch_up.is_settled:  # a higher limit may be on its way
             return None
+        if not station.clock.allows_expiry:
+            return None
         if self._away_too_long(record) and (record.ephemeral or self._has_waited_too_long(record)):
             return "it has been away too long"
+        if self._sessions.subscriptions.unexplained.pauses(record.host_id[0]):  # it cannot read its backlog
+            return None
         limit = station.settings.spool_bytes_max
         if limit and record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
             return "its backlog exceeds settings/spool-bytes-max"
@@ -161,7 +194,7 @@ class Expiry:
         """Return whether the host has been away too long. The wall clock counts only if it has not jumped recently."""
         station = self.station
         settings = station.settings
-        if record.channel is not None:
+        if record.channel is not None or not station.clock.allows_expiry:
             return False
         if record.ephemeral and station.now - record.away_from >= settings.ephemeral_away_max:
             return True

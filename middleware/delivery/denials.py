@@ -3,9 +3,13 @@
 An operator may add a host to a group at one station, and then restrict a topic to that group at another. If the second
 change arrives first, it looks like a revocation. So a denial only pauses the host's stream. The driver then makes a
 *check*: it fetches all that the peers have. Only a subscription that was denied before and after a check ends.
+
+A host's expiry deletes messages too, and a higher limit may be on its way, so it shares these checks.
 """
 
 from __future__ import annotations
+
+from collections.abc import Collection
 
 from roamcast.middleware.model.rows import MessageId
 
@@ -14,7 +18,7 @@ Subs = set[tuple[int, MessageId]]
 
 
 class Denials:
-    """The unconfirmed denials, by host number."""
+    """The unconfirmed denials and expiries, by host number."""
 
     def __init__(self) -> None:
         self._unchecked: dict[int, Subs] = {}
@@ -25,8 +29,10 @@ class Denials:
         """Whether the driver must begin a check."""
         self.local: dict[int, Subs] = {}
         """The denials that a change at this station has caused, while its configuration was settled."""
-        self.accepted_by: dict[int, None] = {}
-        """The slots of the peers that have accepted a SUB which is denied here. The driver empties this."""
+        self._unchecked_expiries: dict[int, None] = {}
+        self._checking_expiries: dict[int, None] = {}
+        self.checked_expiries: dict[int, None] = {}
+        """The hosts that exceeded a limit before a check that has ended. `custody.expiry` empties this."""
 
     def __contains__(self, host: int) -> bool:
         return host in self._unchecked or host in self._checking
@@ -39,22 +45,42 @@ class Denials:
         """Note denied subscriptions of a host."""
         if new := subs.difference(self._checking.get(host, ())):
             self._unchecked.setdefault(host, set()).update(new)
-            self.needs_check = not self._checking
+            self._update_need()
+
+    def add_expiry(self, host: int) -> None:
+        """Note that a host exceeds a limit."""
+        if host not in self._checking_expiries and host not in self.checked_expiries:
+            self._unchecked_expiries[host] = None
+            self._update_need()
+
+    def exclude(self, host: int, topics: Collection[int]) -> None:
+        """Forget a host's denials on `topics`, which no check may decide at present."""
+        for denials in (self._unchecked, self._checking, self.local):
+            if remaining := {sub for sub in denials.pop(host, ()) if sub[0] not in topics}:
+                denials[host] = remaining
+        self._update_need()
 
     def withdraw(self, host: int) -> None:
         """Forget the denials of a host whose subscriptions are all permitted again."""
         self._unchecked.pop(host, None)
         self._checking.pop(host, None)
-        self.needs_check = bool(self._unchecked) and not self._checking
+        self._update_need()
+
+    def _update_need(self) -> None:
+        is_checking = self._checking or self._checking_expiries
+        self.needs_check = bool(self._unchecked or self._unchecked_expiries) and not is_checking
 
     def begin_check(self) -> None:
         """Let the check that begins now cover all denials so far. Call this only if `needs_check`."""
         self._checking, self._unchecked = self._unchecked, {}
+        self._checking_expiries, self._unchecked_expiries = self._unchecked_expiries, {}
         self.needs_check = False
 
     def end_check(self) -> dict[int, Subs]:
         """Remove and return the denials that the last check covers."""
         checked, self._checking = self._checking, {}
-        self.needs_check = bool(self._unchecked)
+        self.checked_expiries |= self._checking_expiries
+        self._checking_expiries = {}
+        self._update_need()
         self.local = {host: subs for host, subs in self.local.items() if host in self._unchecked}
         return checked

@@ -6,7 +6,8 @@ costs work only for its recipients.
 Once a station knows that a permission is revoked, it delivers nothing more on that topic to the host, not even its
 backlog. The host's station ends the subscription with a PROGRESS entry. The host's stream waits for that entry, so that
 no station that the host moves to can continue the subscription. The end is reported until the host confirms it.
-A station with peers first makes sure that the permission is not merely missing (`delivery.denials`).
+A station with peers first makes sure that the permission is not merely missing (`delivery.denials` and
+`delivery.unexplained`).
 """
 
 from __future__ import annotations
@@ -15,12 +16,13 @@ from collections.abc import Collection, Iterable, Iterator
 
 from roamcast.middleware.delivery.denials import Denials, Subs
 from roamcast.middleware.delivery.places import Places
+from roamcast.middleware.delivery.unexplained import Unexplained
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Unsubscribed
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage
 from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolItem, is_wildcard, owner_of, wildcard_of
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.writes import Write
+from roamcast.middleware.model.writes import UnexplainedKey, Write
 from roamcast.middleware.state import stream
 from roamcast.middleware.state.host_rules import subs_since_floor
 from roamcast.middleware.state.log_events import log_ended
@@ -43,7 +45,7 @@ def _subs(ends: dict[int, EndedSub]) -> Subs:
 class Subscriptions:
     """The subscriptions of the hosts at one station."""
 
-    def __init__(self, station: StationState, places: Places) -> None:
+    def __init__(self, station: StationState, places: Places, unexplained: Collection[UnexplainedKey] = ()) -> None:
         self.station = station
         self._places = places
         self.revoked_channels: set[Channel] = set()
@@ -53,6 +55,7 @@ class Subscriptions:
         self._to_end: dict[HostId, dict[int, EndedSub]] = {}
         """The ends that have yet to be published, by host and topic."""
         self.denials = Denials()
+        self.unexplained = Unexplained(station, unexplained)
 
     # ---- the index of attached hosts ----
 
@@ -125,9 +128,9 @@ class Subscriptions:
                 if row.kind is Kind.SUB:
                     self._by_channel[channel].add(row.addressee)
                     self._by_topic.setdefault(row.addressee, {})[channel] = None
-        if row.kind is Kind.SUB and not station.topics.may_receive(row.addressee, row.host):
-            if station.configured and row.slot != station.own:
-                self.denials.accepted_by[row.slot] = None
+        if row.kind is not Kind.SUB:
+            self._reconsider(self.unexplained.drop_topic(row.host, row.addressee))
+        elif not station.topics.may_receive(row.addressee, row.host):
             self.revoke_denied(row.host)
 
     def state_changed(self, host_id: HostId, before: HostState) -> None:
@@ -139,7 +142,7 @@ class Subscriptions:
             record.confirmed_subs &= {(end.slot, end.n) for end in state.ended.values()}
             if (session := station.session_of(record)) is None:
                 continue
-            session.is_paused = host_id in self._to_end or host_id[0] in self.denials
+            session.is_paused = self._must_pause(host_id)
             self.attach(session)
             self._places.serve(session.channel)
             if fresh:
@@ -150,6 +153,36 @@ class Subscriptions:
                     log_ended(station, record, end.topic, (end.slot, end.n), 0)
                 self.report_ended(session)
         self.revoke_denied(host_id[0])
+        self._reconsider(self.unexplained.drop_obsolete([host_id[0]]))
+
+    # ---- unexplained subscriptions ----
+
+    def review_unexplained(self) -> None:
+        """Bring the unexplained subscriptions up to date with the permissions, the hosts and the group's members."""
+        self._reconsider(self.unexplained.note_inherited())
+        self._reconsider(self.unexplained.drop_obsolete(self.unexplained.hosts()))
+
+    def source_answered(self, slot: int, serial: int) -> None:
+        """Let a check decide about the unexplained subscriptions from station `slot`, up to the record `serial`."""
+        self._reconsider(self.unexplained.drop_source(slot, serial))
+
+    def _reconsider(self, hosts: Iterable[int]) -> None:
+        """Pause, check or resume the hosts whose unexplained subscriptions have changed."""
+        for host in hosts:
+            self.revoke_denied(host)
+            for record in self.station.records_of(host):
+                if record.channel is not None:
+                    self.pause_if_denied(record)
+                    self._update_pause(record)
+
+    def _checkable(self, host: int, subs: Subs) -> Subs:
+        unexplained = self.unexplained.topics(host)
+        return {sub for sub in subs if sub[0] not in unexplained}
+
+    def _deny(self, host: int, subs: Subs) -> None:
+        if host in self.unexplained:
+            self.denials.exclude(host, self.unexplained.topics(host))
+        self.denials.add(host, self._checkable(host, subs))
 
     # ---- permissions ----
 
@@ -174,15 +207,20 @@ class Subscriptions:
         for host in sorted(denied):
             self.revoke_denied(host, denied[host])
             if is_local and station.catch_up.is_settled and host in self.denials:
-                self.denials.local.setdefault(host, set()).update(_subs(self.ends(host, denied[host])))
+                subs = self._checkable(host, _subs(self.ends(host, denied[host])))
+                self.denials.local.setdefault(host, set()).update(subs)
         for session in station.channels.values():
             if session.record.spool:
                 self.pause_if_denied(session.record)
                 if writes := self.drop_revoked(session.record):
                     station.persist(*writes)
-            if session.is_paused and session.host_id[0] in self.denials and not self._denied_subs(session.record):
-                self.denials.withdraw(session.host_id[0])
+            host = session.host_id[0]
+            is_waiting = session.is_paused and (host in self.denials or host in self.unexplained)
+            if is_waiting and not self._denied_subs(session.record):
+                self.denials.withdraw(host)
                 self._update_pause(session.record)
+        if station.catch_up.is_settled:
+            self.review_unexplained()
 
     def _review_local_denials(self, is_local: bool) -> None:
         """End the subscriptions that this station has revoked and now grants again, before their check is over.
@@ -241,7 +279,7 @@ class Subscriptions:
         if not records or not (ends := self.denied(host, among)):
             return
         if self.station.catch_up.has_peers:
-            self.denials.add(host, _subs(ends))
+            self._deny(host, _subs(ends))
         else:
             self._to_end.setdefault(records[0].host_id, {}).update(ends)
         for record in records:
@@ -250,7 +288,7 @@ class Subscriptions:
     def pause_if_denied(self, record: Record) -> None:
         """At a station with peers, stop the stream of a host that has denied subscriptions or spooled messages."""
         if self.station.catch_up.has_peers and ((subs := self._denied_subs(record)) or record.host_id in self._to_end):
-            self.denials.add(record.host_id[0], subs)
+            self._deny(record.host_id[0], subs)
             self._update_pause(record)
         elif record.host_id[0] in self.denials:  # the permission has arrived since, perhaps while the host was away
             self.denials.withdraw(record.host_id[0])
@@ -259,7 +297,8 @@ class Subscriptions:
 
     def end_check(self) -> None:
         """End the subscriptions that are still denied after a check, and resume the other streams."""
-        for host, subs in self.denials.end_check().items():
+        for host, checked in self.denials.end_check().items():
+            subs = self._checkable(host, checked)
             self._schedule_ends(host, self.denied(host), subs)
             for record in self._current_records(host):
                 if record.channel is not None and (writes := self.drop_revoked(record, subs)):
@@ -281,9 +320,12 @@ class Subscriptions:
         is_on_subscription = bool(item.topic) and item.sub != ALL_SUBS
         return is_on_subscription and station.configured and not station.topics.may_receive(item.topic, host)
 
+    def _must_pause(self, host_id: HostId) -> bool:
+        return host_id in self._to_end or host_id[0] in self.denials or self.unexplained.pauses(host_id[0])
+
     def _update_pause(self, record: Record) -> None:
         if (session := self.station.session_of(record)) is not None:
-            session.is_paused = record.host_id in self._to_end or record.host_id[0] in self.denials
+            session.is_paused = self._must_pause(record.host_id)
             if session.is_paused:
                 self.revoked_channels.add(session.channel)
             self._places.serve(session.channel)

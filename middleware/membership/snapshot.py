@@ -22,6 +22,7 @@ from roamcast.middleware.model.rows import Row, SpoolItem, Vector
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Claims, Snapshot, SnapshotReq
 from roamcast.middleware.model.writes import (
+    UNREVIEWED,
     HostEntry,
     LastValue,
     PutDuplicate,
@@ -31,6 +32,7 @@ from roamcast.middleware.model.writes import (
     PutLast,
     PutSettled,
     PutStreams,
+    PutUnexplained,
     PutView,
     Write,
 )
@@ -217,7 +219,7 @@ class JoiningStation:
         if part.complete:
             streams = tuple((slot, n, n, n) for slot, n in enumerate(part.delivered) if n)
             writes += [PutStreams(streams, part.last_position, part.hlc), PutSettled(part.settled)]
-            writes.append(PutView(replace(part.view, sponsor=0)))
+            writes += [PutUnexplained(UNREVIEWED), PutView(replace(part.view, sponsor=0))]
         station.persist(*writes)
         self._due = station.now
         if part.complete:

@@ -342,6 +342,34 @@ class PutHighestForgotten:
     number: int
 
 
+UnexplainedKey = tuple[int, int, int]
+"""(host number, topic, slot of the source) of an unexplained subscription; see `delivery.unexplained`."""
+
+UNREVIEWED: Final[UnexplainedKey] = (0, 0, 0)
+"""The key for all subscriptions that came with a snapshot or an older store, any of which may be unexplained."""
+
+
+@dataclass(slots=True, frozen=True)
+class PutUnexplained:
+    """Record an unexplained subscription."""
+
+    key: UnexplainedKey
+
+
+@dataclass(slots=True, frozen=True)
+class DropUnexplained:
+    """Delete the record of an unexplained subscription."""
+
+    key: UnexplainedKey
+
+
+@dataclass(slots=True, frozen=True)
+class PutTopicDrafts:
+    """Replace `DurableState.topic_drafts`."""
+
+    entries: tuple[tuple[str, bytes], ...]
+
+
 @dataclass(slots=True, frozen=True)
 class PutStart:
     """Store the station's start count. It must be durable before the process sends its first `Link`."""
@@ -415,6 +443,9 @@ Write = (
     | PutHost
     | DropHost
     | PutHighestForgotten
+    | PutUnexplained
+    | DropUnexplained
+    | PutTopicDrafts
     | PutStart
     | PutClock
     | PutClockLag
@@ -484,6 +515,10 @@ class DurableState:
     """The backlog. In a state that was loaded from a store, it reads that store."""
     highest_forgotten: int = 0
     """The highest number of a forgotten host that this station has enrolled. New hosts get higher ones."""
+    unexplained: set[UnexplainedKey] = field(default_factory=set)
+    """The subscriptions that a peer has accepted, and whose permission this station has not seen."""
+    topic_drafts: dict[str, bytes] = field(default_factory=dict)
+    """The entries of the topics that a joining station adds once it has caught up, by configuration key."""
 
     def apply(self, writes: tuple[Write, ...]) -> None:
         """Apply the writes of one `Persist`, in order. A write that does not fit the state is a bug and raises."""
@@ -554,6 +589,12 @@ class DurableState:
                 self.host_states.pop(number, None)
             case PutHighestForgotten(number):
                 self.highest_forgotten = number
+            case PutUnexplained(key):
+                self.unexplained.add(key)
+            case DropUnexplained(key):
+                self.unexplained.discard(key)
+            case PutTopicDrafts(drafts):
+                self.topic_drafts = dict(drafts)
             case PutStart(starts):
                 self.starts = starts
             case PutClockLag(lag):

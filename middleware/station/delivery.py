@@ -108,7 +108,8 @@ class Delivery:
             station.persist(place, *self._retained(row))
             self._downlink.placed(row)
         elif station.is_current((row.host, row.incarnation)):
-            station.persist(place, registry.put(after_change(registry.state(row.host), row)))
+            unexplained = self._subscriptions.unexplained.note(row)
+            station.persist(place, registry.put(after_change(registry.state(row.host), row)), *unexplained)
             self._downlink.placed(row)
             self._subscriptions.placed(row)
         else:

@@ -38,6 +38,7 @@ from roamcast.middleware.model.writes import (
     DropRecord,
     DropRows,
     DropSpoolItems,
+    DropUnexplained,
     HostEntry,
     LastValue,
     PlaceRow,
@@ -56,6 +57,8 @@ from roamcast.middleware.model.writes import (
     PutRow,
     PutSettled,
     PutStart,
+    PutTopicDrafts,
+    PutUnexplained,
     PutView,
     RecordImage,
     RecordKey,
@@ -85,6 +88,7 @@ from roamcast.mss_station.store.columns import (
 from roamcast.mss_station.store.group import GroupWrite, write_group
 from roamcast.mss_station.store.lan import write_lan
 from roamcast.mss_station.store.mail import MAIL_WRITES, MailStoreWrite, write_mail
+from roamcast.mss_station.store.postponed import PostponedWrite, write_postponed
 from roamcast.mss_station.store.replicated import write_duplicates, write_host_states
 from roamcast.mss_station.store.retained import write_values
 from roamcast.mss_station.store.spools import KEY, SpoolWrite, write_spool
@@ -409,6 +413,9 @@ class Batch:
     def _group_write(self, write: GroupWrite) -> None:
         self._lists.setdefault(write_group, []).append(write)
 
+    def _postponed_write(self, write: PostponedWrite) -> None:
+        self._lists.setdefault(write_postponed, []).append(write)
+
     def _lan_write(self, write: LanWrite) -> None:
         self._lists.setdefault(write_lan, []).append(write)
 
@@ -454,6 +461,9 @@ ADD_WRITE: Final[dict[type, Callable[[Batch, Any], None]]] = {
     PutReservation: Batch._group_write,
     PutInvitation: Batch._group_write,
     DropInvitation: Batch._group_write,
+    PutUnexplained: Batch._postponed_write,
+    DropUnexplained: Batch._postponed_write,
+    PutTopicDrafts: Batch._postponed_write,
     PutEntry: Batch._lan_write,
     DropEntry: Batch._lan_write,
     PutAlive: Batch._lan_write,

@@ -12,6 +12,7 @@ from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.group import load_group
 from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loaded_hosts import LoadedHosts
+from roamcast.mss_station.store.postponed import load_postponed
 from roamcast.mss_station.store.replicated import load_duplicates
 from roamcast.mss_station.store.retained import load_values
 
@@ -65,6 +66,7 @@ def load_state(
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)
+    load_postponed(connection, state)
     if with_lan:
         state.lan = load_lan(connection)
     return state

@@ -12,14 +12,15 @@ from collections.abc import Callable
 from importlib.resources import files
 from typing import Final
 
-from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordImage
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, Legacy, PutUnexplained, RecordImage
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.batch import PUT_HELD, PUT_RECORD
 from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.group import PUT_VIEW
+from roamcast.mss_station.store.postponed import write_postponed
 from roamcast.mss_station.store.spools import KEY
 
-SCHEMA_VERSION: Final = 7
+SCHEMA_VERSION: Final = 8
 SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 
 
@@ -106,6 +107,13 @@ def _from_6(connection: sqlite3.Connection) -> None:
     )
 
 
+def _from_7(connection: sqlite3.Connection) -> None:
+    """Add the drafts of topics, and the unexplained subscriptions, which format 7 stored as partial transfers."""
+    _create(connection, "unexplained|topic_draft")
+    if connection.execute("SELECT incomplete FROM self").fetchone()[0]:
+        write_postponed(connection, [PutUnexplained(UNREVIEWED)])
+
+
 def _convert_records(connection: sqlite3.Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:
     """Store the records of format 4 again. One in the state 'done' is deleted: the next station has its spool."""
     for old in records:
@@ -159,5 +167,6 @@ OLDER_VERSIONS: Final[dict[int, Callable[[sqlite3.Connection], None]]] = {
     4: _from_4,
     5: _from_5,
     6: _from_6,
+    7: _from_7,
 }
 """The function that converts each older format to the next."""

@@ -1,4 +1,4 @@
--- The store of a station, format 7: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- The store of a station, format 8: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
 -- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
@@ -195,6 +195,23 @@ CREATE TABLE group_view (
     content TEXT NOT NULL,              -- JSON, encoded by group.py
     checksum INTEGER NOT NULL
 );
+
+-- Subscriptions that the station in slot `source` has accepted, and whose permission has not been seen here.
+-- The row (0, 0, 0) means that all stored subscriptions have yet to be compared with the permissions.
+CREATE TABLE unexplained (
+    host INTEGER NOT NULL,
+    topic INTEGER NOT NULL,
+    source INTEGER NOT NULL,
+    checksum INTEGER NOT NULL,
+    PRIMARY KEY (host, topic, source)
+) WITHOUT ROWID;
+
+-- The configuration entries of topics that were added between `join` and the first start. They are not replicated.
+CREATE TABLE topic_draft (
+    key TEXT PRIMARY KEY,
+    value BLOB NOT NULL,
+    checksum INTEGER NOT NULL
+) WITHOUT ROWID;
 
 -- Slots that are permanently reserved for a joining station.
 CREATE TABLE reservation (

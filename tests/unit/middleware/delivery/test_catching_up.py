@@ -112,12 +112,6 @@ def test_only_an_entry_of_a_peer_can_undo_a_local_revocation(net, crowd, is_gran
     assert a.got == [b"+t", last]
 
 
-def test_a_subscription_in_the_log_shows_that_its_station_knows_more(net, crowd):
-    configure(net, 3, deny=[crowd[0]])
-    subscribe(net, crowd[0])
-    assert [list(net.cores[slot].take_better_informed()) for slot in (2, 3, 3)] == [[], [1], []]
-
-
 @pytest.mark.rules(sender_backlog_max=100)
 def test_a_quota_refuses_nothing_until_the_station_has_caught_up(net, crowd):
     a = crowd[0]

@@ -13,12 +13,12 @@ import pytest
 
 from roamcast.middleware.model.config_records import Entry, PutAlive, PutEntry, Version
 from roamcast.middleware.model.view import Ending, View
-from roamcast.middleware.model.writes import UNKNOWN_POSITION, DurableState, Legacy, RecordImage, Stream
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, DurableState, Legacy, RecordImage, Stream
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import STORE_NAME, Store, read_lan, read_tail
 from roamcast.mss_station.store.checksums import with_checksum
 from roamcast.mss_station.store.lan import write_lan
-from tests.compat.releases import V0_4
+from tests.compat.releases import V0_4, V0_5
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
 from tests.unit.mss_station.store.ticks import make_tick
@@ -85,6 +85,17 @@ def test_format_6_is_complete_unless_its_first_transfer_may_be_unfinished(direct
     lan = read_lan(old)
     assert dump(old)[0] == 6
     assert migrated(old).lan == replace(lan, incomplete=frozenset({"south"} if is_joining else ()))
+    assert schema(old) == schema(directory)
+
+
+@pytest.mark.parametrize(("incomplete", "unexplained"), [("", set()), ("north", {UNREVIEWED})])
+def test_format_7_may_have_unexplained_subscriptions_if_it_is_incomplete(directory, incomplete, unexplained) -> None:
+    old = V0_5.unpack("group", directory / "old") / "south"
+    query(old, "UPDATE self SET incomplete = ?", incomplete)
+    lan = read_lan(old)
+    assert dump(old)[0] == 7
+    assert migrated(old).unexplained == unexplained
+    assert read_lan(old) == lan
     assert schema(old) == schema(directory)
 
 

@@ -33,6 +33,7 @@ from roamcast.middleware.model.writes import (
     DropRows,
     DropSnapshot,
     DropSpoolItems,
+    DropUnexplained,
     DurableState,
     HostEntry,
     LastValue,
@@ -53,6 +54,8 @@ from roamcast.middleware.model.writes import (
     PutSettled,
     PutStart,
     PutStreams,
+    PutTopicDrafts,
+    PutUnexplained,
     PutView,
     RecordImage,
     RecordKey,
@@ -135,6 +138,7 @@ class Workload:
             self.drop_items,
             *(self.put_items,) * 2,
             self.forget,
+            self.postpone,
             *(self.put_last,) * 2,
             self.drop_last,
             self.put_host,
@@ -349,6 +353,11 @@ class Workload:
     def forget(self) -> Write:
         number = self.rng.randrange(5)
         return self.rng.choice((DropHost(number), PutHighestForgotten(number), DropHistory(LAN_KEYS[1])))
+
+    def postpone(self) -> Write:
+        key = (self.rng.randrange(2), self.rng.choice((7, 1 << 62)), self.rng.randrange(2))
+        drafts = tuple((name, self.rng.randbytes(3)) for name in self.rng.sample(LAN_KEYS, self.rng.randrange(3)))
+        return self.rng.choice((PutUnexplained(key), DropUnexplained(key), PutTopicDrafts(drafts)))
 
     def put_start(self) -> Write:
         return PutStart(self.image.starts + 1)

@@ -1,0 +1,49 @@
+"""Fetching the configuration of the peers that have accepted subscriptions which are denied here.
+
+See `middleware/delivery/unexplained.py`. Nearly every missing permission is already on its way, so a source is asked
+at most once a second, and never again before it has answered.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.runtime.engine import Engine
+
+
+class _Ask(NamedTuple):
+    slot: int
+    ticket: int
+    serial: int
+    """The newest of the core's records that the answer covers."""
+
+
+class SubscriptionSources:
+    """The service that tells the core when the source of an unexplained subscription has sent all its entries."""
+
+    def __init__(self, *, registry: ConfigRegistry, engine: Engine) -> None:
+        self._registry = registry
+        self._engine = engine
+        self._asks: dict[str, _Ask] = {}
+        """The unanswered asks, by peer id."""
+        engine.on_first_tick(self._asks.clear)  # tickets and serial numbers do not survive a reload
+        engine.every_second(self._ask)
+        engine.replicator.after_changes(self._pass_on_answers)
+
+    def _ask(self) -> None:
+        engine = self._engine
+        if not engine.core.has_unexplained:
+            self._asks.clear()
+            return
+        engine.open_tick()
+        serial, slots = engine.core.review_unexplained(), engine.core.awaited_sources()
+        for peer in self._registry.stations():
+            if peer.slot in slots and peer.id not in self._asks:
+                self._asks[peer.id] = _Ask(peer.slot, engine.replicator.fetch(), serial)
+
+    def _pass_on_answers(self) -> None:
+        for id, ask in list(self._asks.items()):
+            if self._engine.replicator.catch_up.caught_up_at(id) > ask.ticket:
+                del self._asks[id]
+                self._engine.core.source_answered(ask.slot, ask.serial)
