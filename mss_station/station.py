@@ -360,9 +360,9 @@ class Station:
             uploader.start()
             stack.callback(uploader.stop)
         return _State(
-            topic_drafts=image.topic_drafts,
             store=store,
             starts=starts,
+            topic_drafts=image.topic_drafts,
             registry=registry,
             invitations=Invitations(image.invitations),
             peers_seen=PeersSeen(self._path),

@@ -14,6 +14,8 @@ from roamcast.mss_station.config.topic_schema import (
     EVERYBODY,
     GROUP_PREFIX,
     PERMISSIONS,
+    RECEIVE,
+    SEND,
     TOPICS,
     TopicRecord,
     check_names,
@@ -88,8 +90,11 @@ class TopicUpdates:
 
     # ---- topics ----
 
-    def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None) -> NewVersions:
-        """Create a topic or a family. A list of None leaves that permission to the setting `topic-default`."""
+    def add(self, name: str, send: Iterable[str] | None, receive: Iterable[str] | None, number: int = 0) -> NewVersions:
+        """Create a topic or a family. A list of None leaves that permission to the setting `topic-default`.
+
+        The topic gets `number` if that is given and free.
+        """
         check_topic(name)
         if self._value(topic_key(name)) is not None:
             raise NameTaken(f"topic {name!r} already exists; `mss-station topics list` shows all")
@@ -103,7 +108,7 @@ class TopicUpdates:
             for permission, members in arguments.items()
             if members is not None
         }
-        record = TopicRecord(name, self._new_number(name), tuple(lists))
+        record = TopicRecord(name, self._new_number(name, number), tuple(lists))
         written = {topic_key(name): self._put(topic_key(name), topic_value(record))}
         for permission in PERMISSIONS:
             key = permission_key(name, permission)
@@ -113,16 +118,24 @@ class TopicUpdates:
                 written[key] = self._put(key, None)
         return written
 
-    def _new_number(self, name: str) -> int:
-        """Return a random number for `name` that no current or former topic has."""
+    def add_draft(self, name: str, drafts: Mapping[str, bytes]) -> NewVersions:
+        """Create the topic `name` with the number and the lists that it has in the entries `drafts`."""
+        record = read_topic(topic_key(name), drafts[topic_key(name)])
+        lists: dict[str, tuple[str, ...]] = dict.fromkeys(record.lists, ())
+        for permission in PERMISSIONS:
+            if (key := permission_key(name, permission)) in drafts:
+                lists[permission] = read_names(key, drafts[key])
+        return self.add(name, lists.get(SEND), lists.get(RECEIVE), record.number)
+
+    def _new_number(self, name: str, number: int) -> int:
+        """Return a number for `name` that no current or former topic has: `number` if possible, or a random one."""
         if self._numbers is None:
             self._numbers = set(self._past())
         numbers = topic_numbers(name)
-        while True:
+        while not number or number in self._numbers or number in self._topics.numbers:
             number = numbers[secrets.randbelow(len(numbers))]
-            if number not in self._numbers and number not in self._topics.numbers:
-                self._numbers.add(number)
-                return number
+        self._numbers.add(number)
+        return number
 
     def grant(self, name: str, permission: str, members: Iterable[str], only: bool) -> NewVersions:
         """Add names to a permission list, or replace the list if `only` is true."""

@@ -21,6 +21,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
+from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow
@@ -36,6 +37,8 @@ from roamcast.mss_station.system.metrics import Metrics
 
 BLIND_WRITES: Final = (schema.SETTINGS, schema.REVOKED)
 """The entries whose values do not depend on any other."""
+FIRST_WRITES: Final = (*BLIND_WRITES, TOPICS, GROUPS)
+"""The entries that can be written between `join` and the first start. For topics, see `services.topic_drafts`."""
 
 
 class StoppedStation:
@@ -51,7 +54,8 @@ class StoppedStation:
         self._node = make_node(config.info, opened.image.lan, signer)
         self._node.begin(self._clock.now(), self._clock.wall())
         self._node.start()
-        opened.registry.catch_up = CatchUpState(has_peers=bool(self._node.peers()))  # so no subscription ends
+        has_peers = bool(self._node.peers())
+        opened.registry.catch_up = CatchUpState(has_peers=has_peers, is_behind=has_peers)  # so no subscription ends
         self._core: StationCore | None = None
         updates = Updates(opened.registry, lambda: self._node.entries, self._put, lambda: past_topics(path))
         self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core, self._has_left)
@@ -71,7 +75,8 @@ class StoppedStation:
 
     def _put(self, key: str, value: bytes | None) -> Version:
         """Write an entry. An enrolment yields to one that the other stations have made since this one stopped."""
-        if self._node.catch_up.completeness.is_new and self._node.peers() and not key.startswith(BLIND_WRITES):
+        allowed = FIRST_WRITES if self._opened.has_only_joined else BLIND_WRITES
+        if self._node.catch_up.completeness.is_new and self._node.peers() and not key.startswith(allowed):
             raise NotNow(
                 "this station has not finished catching up since it joined, so the change could replace a topic, "
                 "list or host that it lacks; start it, or use another station"

@@ -51,6 +51,11 @@ class OpenedStore:
     image: DurableState
     registry: ConfigRegistry
 
+    @property
+    def has_only_joined(self) -> bool:
+        """Whether the station has joined a group and has never run, so that it knows no topic or host of its peers."""
+        return not self.image.starts and bool(self.image.lan.incomplete) and bool(self.registry.stations())
+
 
 @contextmanager
 def open_store(path: Path, config: StationConfig) -> Iterator[OpenedStore]:
@@ -61,10 +66,11 @@ def open_store(path: Path, config: StationConfig) -> Iterator[OpenedStore]:
     """
     identity = StationIdentity(config.info.id, config.info.slot, config.info.generation)
     with Store.open(path, identity, durability=cast(Durability, config.durability or "power")) as store:
-        yield _load(path, config, store)  # a local variable would keep the image in memory until the store closes
+        yield load_store(path, config, store)  # a local variable would keep the image in memory until the store closes
 
 
-def _load(path: Path, config: StationConfig, store: Store) -> OpenedStore:
+def load_store(path: Path, config: StationConfig, store: Store) -> OpenedStore:
+    """Load an open store, and build its registry. Raises StoreError."""
     image = store.load()
     registry = ConfigRegistry(config.info, image.lan.entries, past_topics(path), image.lan.purged())
     if config.durability is None:
