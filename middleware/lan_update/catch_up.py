@@ -51,6 +51,8 @@ class CatchUp:
         stands_alone: Callable[[str], bool],
     ) -> None:
         self.completeness = Completeness(replica)
+        self.unexplained_sources: Callable[[], Collection[str]] = tuple
+        """Returns the peers whose log entries have shown permissions that are missing here. The driver may set it."""
         self._replica = replica
         self._sessions = sessions
         self._freshness = freshness
@@ -412,9 +414,14 @@ class CatchUp:
             or last_report.answering != marks.answering
         ):
             return True
-        return (
-            last_report.sequence + 1 != marks.sequence or not last_report.incomplete <= self._replica.image.incomplete
-        )
+        return last_report.sequence + 1 != marks.sequence or not last_report.incomplete <= self._sources_for(peer)
+
+    def _sources_for(self, peer: PeerProgress) -> frozenset[str]:
+        """Return the sources that this node reports to a peer as incomplete."""
+        # Suppose that s1 accepts a subscription, and dies with its grant. A peer below station link 2.4 records that as
+        # a partial transfer. If this node looked complete, it would stand in for s1, and the subscription would end.
+        sources = self._replica.image.incomplete
+        return sources if peer.is_upgraded else sources.union(self.unexplained_sources())
 
     def _takes_batches(self, peer: PeerProgress) -> bool:
         return peer.rounds.is_in_step and peer.is_upgraded and not self._freshness.stale
@@ -443,7 +450,7 @@ class CatchUp:
             has_urgent=bool(session.urgent),
             declines=self._freshness.stale,
             entries=len(replica.entries),
-            incomplete=replica.image.incomplete,
+            incomplete=self._sources_for(peer),
             has_provisional=any(self.completeness.is_provisional(key, if_unknown=True) for key in relayed),
         )
         peer.reported_in_step = self._takes_batches(peer)

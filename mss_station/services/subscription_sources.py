@@ -27,9 +27,18 @@ class SubscriptionSources:
         self._engine = engine
         self._asks: dict[str, _Ask] = {}
         """The unanswered asks, by peer id."""
-        engine.on_first_tick(self._asks.clear)  # tickets and serial numbers do not survive a reload
+        engine.on_first_tick(self._start)
         engine.every_second(self._ask)
         engine.replicator.after_changes(self._pass_on_answers)
+
+    def _start(self) -> None:
+        self._asks.clear()  # tickets and serial numbers do not survive a reload
+        self._engine.replicator.catch_up.unexplained_sources = self._sources
+
+    def _sources(self) -> dict[str, int]:
+        """Return the slots of the awaited peers, by id."""
+        slots = self._engine.core.awaited_sources()
+        return {peer.id: peer.slot for peer in self._registry.stations() if peer.slot in slots}
 
     def _ask(self) -> None:
         engine = self._engine
@@ -37,10 +46,10 @@ class SubscriptionSources:
             self._asks.clear()
             return
         engine.open_tick()
-        serial, slots = engine.core.review_unexplained(), engine.core.awaited_sources()
-        for peer in self._registry.stations():
-            if peer.slot in slots and peer.id not in self._asks:
-                self._asks[peer.id] = _Ask(peer.slot, engine.replicator.fetch(), serial)
+        serial = engine.core.review_unexplained()
+        for id, slot in self._sources().items():
+            if id not in self._asks:
+                self._asks[id] = _Ask(slot, engine.replicator.fetch(), serial)
 
     def _pass_on_answers(self) -> None:
         for id, ask in list(self._asks.items()):
