@@ -73,12 +73,12 @@ class Expiry:
         previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
-        self._is_informed = is_informed and not station.was_frozen_since(previous_at)
         for host in self.scan.visit(station.registry.states, grown):
             state = station.registry.states[host]
             # Suppose that this station is frozen for longer than `away_max`, while one of its hosts attaches elsewhere.
             # When it continues, old heartbeats in its sockets make all peers look live and up to date. Without the
             # check for a freeze, it would expire that host before it had read the entry about the new session.
+            self._is_informed = is_informed and not station.was_frozen_since(previous_at)
             cause = self._cause(state, self._is_informed)
             if cause is not None and station.may_write:
                 if station.catch_up.may_lag and cause != RELEASED:  # a peer may have a higher limit
