@@ -53,7 +53,9 @@ def test_a_station_that_has_run_may_have_its_peers_topics_and_makes_no_drafts(jo
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_a_draft_keeps_its_lists_and_a_free_number(joined, is_taken):
     number, station = joined.number("news"), Station("s1")
-    updates = TopicUpdates(station.directory, lambda: {}, station.port.put, lambda: [number] * is_taken)
+    updates = TopicUpdates(
+        station.directory, lambda: station.port.entries, station.port.put, lambda: [number] * is_taken
+    )
     station.tick(lambda port: updates.add_draft("news", drafts_after_a_start(joined)))
     topics = station.directory.topic_registry
     assert [topics.permitted("news", permission) for permission in ("send", "receive")] == [None, ("ann",)]
