@@ -59,6 +59,8 @@ class Inquiry:
     """The peers that may be rivals, because a node that has restarted has forgotten their intents."""
     ahead: list[str] = field(default_factory=list)
     """The rivals that go first."""
+    left_out: set[str] = field(default_factory=set)
+    """The peers that have been unable to write since before the current questions."""
 
 
 @dataclass(slots=True)
@@ -85,7 +87,7 @@ class Inquiries:
 
     def begin(self, keys: Iterable[str]) -> Inquiry:
         """Begin the first step of an inquiry in the open tick."""
-        inquiry = Inquiry(tuple(keys), unheard=set(self._unheard()))
+        inquiry = Inquiry(tuple(keys), unheard=set(self._unheard()), left_out=self._left_out())
         self._open.append(inquiry)
         self._note_rivals(inquiry)
         return inquiry
@@ -134,6 +136,9 @@ class Inquiries:
         peer = self._catch_up.peers.get(id)
         return peer is not None and peer.silence is not Silence.NO_LINK and not peer.declines
 
+    def _left_out(self) -> set[str]:
+        return {id for id in self._catch_up.peers if not self._may_write(id)}
+
     def _unheard(self) -> frozenset[str]:
         return frozenset(id for id, peer in self._catch_up.peers.items() if not peer.has_answered)
 
@@ -144,8 +149,14 @@ class Inquiries:
         rivals = [id for id, intents in self._intents.items() if any(key in intents.received for key in keys)]
         inquiry.rivals.update(rivals)
         ahead = sorted(id for id in rivals if id < self._replica.own and self._may_write(id))
-        if any(id not in ahead for id in inquiry.ahead):  # that rival may have written after its last mark
+        has_finished = any(id not in ahead for id in inquiry.ahead)  # that rival may have written after its last mark
+        # Suppose that b names a as a rival, and that a then confirms its record with b and crashes before this node has
+        # heard from it. Only a new answer from b brings that record.
+        left_out = self._left_out()
+        if has_finished or (keys and (left_out - inquiry.left_out) & (inquiry.rivals | inquiry.unheard)):
             inquiry.questions.clear()
+            inquiry.left_out = left_out
+        inquiry.left_out &= left_out
         inquiry.ahead = ahead
 
     # ---- packets ----
