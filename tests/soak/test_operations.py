@@ -5,8 +5,21 @@ from __future__ import annotations
 import pytest
 
 from tests.soak.operations.checker import check
-from tests.soak.operations.history import Account, Answer, Delivery, History, Inventory, Notice, Readiness, Sent, Span
-from tests.soak.operations.scenario import ABSENCES, INTERRUPTIONS, Scenario
+from tests.soak.operations.history import (
+    SIGN_UP,
+    Account,
+    Answer,
+    Attempt,
+    Delivery,
+    History,
+    Inventory,
+    Notice,
+    Readiness,
+    Sent,
+    Span,
+    Trial,
+)
+from tests.soak.operations.scenario import ABSENCES, FAULTS, INTERRUPTIONS, SYNCS_S, Scenario
 
 EARLY, BEFORE, NOW, LATER = Span(1, 2), Span(5, 6), Span(10, 11), Span(20, 21)
 
@@ -50,6 +63,39 @@ def test_ten_seeds_have_every_kind_of_episode():
     assert {episode.cause for episode in episodes} == {*ABSENCES, "join", "replace"}
     assert {episode.interruption for episode in episodes} == set(INTERRUPTIONS)
     assert any(episode.succeeds_a_peer for episode in episodes)
+
+
+def test_five_seeds_have_every_fault_and_each_has_every_kind():
+    scenarios = [Scenario.of(seed) for seed in range(1, 6)]
+    faults = [fault for scenario in scenarios for fault in scenario.faults]
+    for scenario in scenarios:
+        missing = FAULTS.keys() - {fault.kind for fault in scenario.faults}
+        assert missing in ({"stop", "bulk-kill"}, {"kill", "bulk-stop"})
+    assert {fault.kind for fault in faults} == set(FAULTS)
+    for kind in ("slow", "slow-return"):
+        assert {fault.size for fault in faults if fault.kind == kind} == set(SYNCS_S)
+    assert {fault.size > 0 for fault in faults if fault.kind == "clock"} == {True, False}
+    assert any(scenario.forgets for scenario in scenarios)
+
+
+@pytest.mark.parametrize(
+    ("kind", "doctor"),
+    [
+        ("failed sign-up", lambda history: history.attempts.append(Attempt(SIGN_UP, "s1", NOW, "503"))),
+        ("stalled sign-up", lambda history: history.attempts.append(Attempt(SIGN_UP, "s1", Span(10, 16)))),
+        ("stalled receipt", lambda history: setattr(history.sent[0], "span", Span(10, 16))),
+        ("stalled delivery", lambda history: setattr(history.deliveries[1], "at", 16)),
+        ("stalled delivery", lambda history: setattr(history.deliveries[3], "at", 16)),
+        ("stalled subscription", lambda history: history.trials[0].awaited.append(("ada", "news", "ended"))),
+        ("ready station", lambda history: setattr(history.trials[0], "stayed_ready", True)),
+    ],
+)
+def test_work_at_healthy_stations_must_succeed_before_a_fault_is_healed(history, kind, doctor):
+    history.trials.append(Trial("a fault", ["s1", "s2"], Span(9, 15), measured=Span(9, 12)))
+    history.attempts += [Attempt(SIGN_UP, "s1", NOW), Attempt(SIGN_UP, "s3", NOW, "503")]
+    assert kinds(history) == set()
+    doctor(history)
+    assert kinds(history) == {f"{kind} during a fault"}
 
 
 def test_a_good_history_needs_no_excuse(history):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tests.soak.operations.history import NEVER, Answer, History, Inventory, Notice, Sent, Span
+from tests.soak.operations.history import NEVER, SIGN_UP, Answer, Attempt, History, Inventory, Notice, Sent, Span, Trial
 
 WITNESSES_SHOWN = 3
 
@@ -30,7 +30,7 @@ class Verdict:
 
 def check(history: History) -> Verdict:
     verdict = Verdict()
-    for rule in (_configurations, _answers, _readiness, _receipts, _losses, _order, _leaks, _notices):
+    for rule in (_configurations, _answers, _readiness, _receipts, _losses, _order, _leaks, _notices, _trials):
         for kind, witness, excuse in rule(history):
             if excuse:
                 verdict.excused[f"{kind}, {excuse}"] += 1
@@ -106,7 +106,7 @@ def _readiness(history: History) -> Iterator[Finding]:
 
 def _receipts(history: History) -> Iterator[Finding]:
     for number, sent in enumerate(history.sent):
-        witness = _describe(history, number)
+        witness = history.describe(number)
         erased = _erased(history, sent.sender, sent.span.end)
         if sent.state == "stored":
             if not _may_send(history, sent):
@@ -125,20 +125,13 @@ def _losses(history: History) -> Iterator[Finding]:
         return
     delivered = {(delivery.host, delivery.message) for delivery in history.deliveries}
     newest = {(host, *_stream(history.sent[number])): number for host, number in sorted(delivered)}
-    subscribers: dict[str, dict[str, float]] = defaultdict(dict)
-    for notice in history.notices:
-        if notice.kind == "subscribed" and notice.host in history.permitted[notice.topic]:
-            subscribers[notice.topic].setdefault(notice.host, notice.span.end)
-    for number, sent in enumerate(history.sent):
-        if sent.state != "stored":
-            continue
-        hosts = [sent.to] if sent.to else [host for host, at in subscribers[sent.topic].items() if at < sent.span.start]
-        for host in hosts:
-            if (host, number) not in delivered:
-                kind = f"lost {'direct' if sent.to else 'topic'} message"
-                excuse = _erased(history, host) or _withdrawn(history, host, sent.topic)
-                is_gap = number < newest.get((host, *_stream(sent)), 0)  # a withdrawal only cuts off the end
-                yield Finding(kind, f"{host} lacks {_describe(history, number)}", None if is_gap else excuse)
+    for host, number in history.due_deliveries():
+        if (host, number) not in delivered:
+            sent = history.sent[number]
+            kind = f"lost {'direct' if sent.to else 'topic'} message"
+            excuse = _erased(history, host) or _withdrawn(history, host, sent.topic)
+            is_gap = number < newest.get((host, *_stream(sent)), 0)  # a withdrawal only cuts off the end
+            yield Finding(kind, f"{host} lacks {history.describe(number)}", None if is_gap else excuse)
 
 
 def _stream(sent: Sent) -> tuple[str, str | None]:
@@ -150,7 +143,7 @@ def _order(history: History) -> Iterator[Finding]:
     newest: dict[tuple[str, str], int] = {}
     for delivery in history.deliveries:
         host, number, sent = delivery.host, delivery.message, history.sent[delivery.message]
-        witness = f"{host} got {_describe(history, number)}"
+        witness = f"{host} got {history.describe(number)}"
         if (device := devices.get((host, number))) is not None:
             yield Finding("duplicate", witness, "device replaced" if device != delivery.device else None)
         elif number < newest.get((host, sent.sender), 0):
@@ -167,7 +160,7 @@ def _leaks(history: History) -> Iterator[Finding]:
         ends = (history.withdrawals.get((host, sent.topic)), history.accounts[host].erasure)
         is_over = any(end and _all_knew(history, end.end, sent.span.start) for end in ends)
         if not is_recipient or is_over or not _may_send(history, sent):
-            yield Finding("forbidden delivery", f"{host} got {_describe(history, delivery.message)}")
+            yield Finding("forbidden delivery", f"{host} got {history.describe(delivery.message)}")
 
 
 def _notices(history: History) -> Iterator[Finding]:
@@ -197,9 +190,48 @@ def _may_send(history: History, sent: Sent) -> bool:
     return not history.groups["backend"].isdisjoint((sent.sender, sent.to))
 
 
-def _describe(history: History, number: int) -> str:
-    sent = history.sent[number]
-    return f"message {number} from {sent.sender} to {sent.to or sent.topic}, {sent.span}"
+# ---- what both saw during a fault ----
+
+
+def _trials(history: History) -> Iterator[Finding]:
+    for trial in history.trials:
+        for kind, witness, _ in (*_failures(history, trial), *find_stalls(history, trial)):
+            yield Finding(f"{kind} during {trial.name}", witness)
+
+
+def _failures(history: History, trial: Trial) -> Iterator[Finding]:
+    for attempt in history.attempts_in(trial):
+        if attempt.error:
+            yield Finding(f"failed {_subject(attempt)}", f"at {attempt.station}, {attempt.span}: {attempt.error}")
+    if trial.stayed_ready:
+        yield Finding("ready station", str(trial.span))
+
+
+def find_stalls(history: History, trial: Trial) -> Iterator[Finding]:
+    """Yield what was unfinished at the end of a trial, or is unfinished now if the trial goes on."""
+    end, due = trial.span.end, Span(trial.span.start, trial.measured.end)
+    for attempt in history.attempts_in(trial):
+        if attempt.span.end >= end:
+            yield Finding(f"stalled {_subject(attempt)}", f"at {attempt.station}, {attempt.span}")
+    noticed = {(notice.host, notice.topic, notice.kind) for notice in history.notices if notice.span.end < end}
+    for host, topic, kind in trial.awaited:
+        if (host, topic, kind) not in noticed:
+            yield Finding("stalled subscription", f"{host} lacks `{kind}` on {topic}")
+    judged = {
+        n: sent for n, sent in enumerate(history.sent) if sent.span.start in due and sent.sender not in trial.exempt
+    }
+    for number, sent in judged.items():
+        if sent.span.end >= end:
+            yield Finding("stalled receipt", history.describe(number))
+    delivered = {(delivery.host, delivery.message) for delivery in history.deliveries if delivery.at < end}
+    for host, number in history.due_deliveries():
+        is_missing = number in judged and host not in trial.exempt and (host, number) not in delivered
+        if is_missing and not _withdrawn(history, host, judged[number].topic, end):
+            yield Finding("stalled delivery", f"{host} lacks {history.describe(number)}")
+
+
+def _subject(attempt: Attempt) -> str:
+    return "sign-up" if attempt.command == SIGN_UP else attempt.command
 
 
 # ---- excuses ----

@@ -19,7 +19,10 @@ def soak_operations(first: int, count: int | None, seconds: float, keep: bool, s
     options = "--operations" + (f" --stations-from {shlex.quote(source)}" if source else "")
 
     def play(seed: int, home: Path) -> list[str]:
-        announce(seed, scenario := replace(Scenario.of(seed), forgets=source != "0.4.0"), options)
+        scenario = Scenario.of(seed)
+        if source == "0.4.0":
+            scenario = replace(scenario, forgets=False)
+        announce(seed, scenario, options)
         return run(scenario, home, code)
 
     with tempfile.TemporaryDirectory(prefix="roamcast-code-") as scratch:

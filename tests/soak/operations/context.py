@@ -36,6 +36,9 @@ class Context:
         """Begin a step in another thread."""
         self._tasks.append(self.pool.submit(step, *arguments))
 
+    def are_steps_done(self) -> bool:
+        return all(task.done() for task in self._tasks)
+
     def finish_steps(self) -> None:
         """Wait for the steps that `in_background` has begun, and raise the first error."""
         while self._tasks:

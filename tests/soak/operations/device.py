@@ -52,10 +52,11 @@ class Device:
             if self._history.sent[number].state == "pending":
                 self._history.sent[number].state = "abandoned"
 
-    def send(self, to: str | None = None, topic: str | None = None) -> None:
+    def send(self, to: str | None = None, topic: str | None = None, ttl: float | None = None) -> None:
         number, sent = len(self._history.sent), Sent(self.name, Span(self._history.now()), to, topic)
         with suppress(AgentEnded, OutboxFull):
-            self._receipts[number] = self.agent.send(to, str(number)) if to else self.agent.publish(topic, str(number))
+            send = self.agent.send if to else self.agent.publish
+            self._receipts[number] = send(to or topic, str(number), ttl=ttl)
             self._history.sent.append(sent)
 
     def subscribe(self, topic: str) -> None:
@@ -80,7 +81,9 @@ class Device:
         try:
             while not self.has_ended and (event := self.agent.receive(timeout=0)) is not None:
                 if isinstance(event, Message):
-                    self._history.deliveries.append(Delivery(self.name, int(event.text), self._number))
+                    self._history.deliveries.append(
+                        Delivery(self.name, int(event.text), self._number, self._history.now())
+                    )
                 elif isinstance(event, Subscription):
                     self._note(event.state, event.topic)
                 else:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from examples.support.cluster import Station
@@ -29,6 +29,8 @@ class Fleet:
         self._rng = random.Random(f"{seed} traffic")
         self._lock = threading.RLock()
         self._devices: dict[str, Device] = {}
+        self._visitors: Sequence[str] = ()
+        self._healthy: Sequence[Station] = ()
         self.is_talking = False
 
     @property
@@ -66,6 +68,8 @@ class Fleet:
         with self._lock:
             for device in self._devices.values():
                 device.poll()
+                if self._healthy and device.name not in self._visitors:
+                    self._keep_at_healthy_station(device)
             if self.is_talking:
                 self._talk()
 
@@ -78,8 +82,33 @@ class Fleet:
             backend.send(topic=rng.choice(list(self._history.receivers)))
         if rng.random() < 0.05:
             phone.send(to=rng.choice([name for name in phones if name != phone.name]))  # which the profile forbids
-        if rng.random() < 0.1 and not phone.is_asleep:
-            phone.move(rng.choice(self._group.members).id)
+        if rng.random() < 0.1 and not phone.is_asleep and phone.name not in self._visitors:
+            phone.move(rng.choice(self._healthy or self._group.members).id)
+
+    @contextmanager
+    def avoiding(self, station: Station, visitors: Sequence[str]) -> Iterator[None]:
+        """Attach the `visitors` at a station, and leave them alone. Keep all other hosts at its peers."""
+
+        def misplaced() -> Iterable[str]:
+            with self._lock:
+                for name in (*BACKENDS, *self.phones):
+                    status = (device := self._devices[name]).agent.status
+                    if status["state"] == "open" and name in visitors:
+                        device.move(station.id)
+                    if status["state"] != "open" or (status["station"] == station.id) != (name in visitors):
+                        yield _describe(device)
+
+        with self._lock:
+            self._visitors, self._healthy = visitors, self._group.peers_of(station)
+        expect(misplaced, f"only the visitors are at {station.id}", PATIENCE_S)
+        yield
+        with self._lock:
+            self._visitors = self._healthy = ()
+
+    def _keep_at_healthy_station(self, device: Device) -> None:
+        status, ids = device.agent.status, [station.id for station in self._healthy]
+        if status["state"] == "open" and status["station"] not in ids:
+            device.move(self._rng.choice(ids))
 
     def put_to_sleep(self, names: Iterable[str], station: Station) -> None:
         """Attach these hosts at a station, and suspend them there."""

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 NEVER = math.inf
+SIGN_UP = "hosts enrol"
 
 
 @dataclass
@@ -18,6 +20,9 @@ class Span:
 
     def overlaps(self, other: Span) -> bool:
         return self.start <= other.end and other.start <= self.end
+
+    def __contains__(self, moment: float) -> bool:
+        return self.start <= moment <= self.end
 
     def __str__(self) -> str:
         return f"{self.start:.1f} to {self.end:.1f} s"
@@ -67,6 +72,7 @@ class Delivery:
     message: int
     device: int = 0
     """The number of the host's rekeys so far."""
+    at: float = 0.0
 
 
 @dataclass
@@ -89,6 +95,34 @@ class Readiness:
     span: Span
     is_new: bool
     lacking: list[str]
+
+
+@dataclass
+class Attempt:
+    """One try of a request."""
+
+    command: str
+    station: str
+    span: Span
+    error: str = ""
+
+
+@dataclass
+class Trial:
+    """A time in which one station has a fault, and the others must serve."""
+
+    name: str
+    healthy: list[str]
+    span: Span
+    """From just before the fault to just before its healing."""
+    measured: Span = field(default_factory=lambda: Span(NEVER))
+    """The time of the full fault. Whatever began before its end must be complete by the end of `span`."""
+    exempt: list[str] = field(default_factory=list)
+    """The hosts that stay at a slow station."""
+    awaited: list[tuple[str, str, str]] = field(default_factory=list)
+    """The notices that are due, each as host, topic and kind."""
+    stayed_ready: bool = False
+    """Whether a station with a wrong clock has failed to step aside."""
 
 
 @dataclass
@@ -120,7 +154,9 @@ class History:
     isolations: list[Span] = field(default_factory=list)
     """The times in which the script left a running station without any peer."""
     downtimes: dict[str, list[Span]] = field(default_factory=dict)
+    trials: list[Trial] = field(default_factory=list)
 
+    attempts: list[Attempt] = field(default_factory=list)
     answers: list[Answer] = field(default_factory=list)
     readiness: list[Readiness] = field(default_factory=list)
     sent: list[Sent] = field(default_factory=list)
@@ -145,6 +181,26 @@ class History:
     def readers(self, topic: str) -> set[str]:
         """Return the hosts that may receive a topic now. The script's lists name only host groups."""
         return set().union(*(self.groups.get(group.removeprefix("@"), ()) for group in self.receivers[topic]))
+
+    def due_deliveries(self) -> Iterator[tuple[str, int]]:
+        """Yield each stored message's number with its addressee, or with each host that had subscribed before."""
+        subscribers: dict[str, dict[str, float]] = defaultdict(dict)
+        for notice in self.notices:
+            if notice.kind == "subscribed" and notice.host in self.permitted[notice.topic]:
+                subscribers[notice.topic].setdefault(notice.host, notice.span.end)
+        for number, sent in enumerate(self.sent):
+            if sent.state == "stored" and sent.to:
+                yield sent.to, number
+            elif sent.state == "stored":
+                yield from ((host, number) for host, at in subscribers[sent.topic].items() if at < sent.span.start)
+
+    def attempts_in(self, trial: Trial) -> list[Attempt]:
+        """Return the attempts that began at a healthy station during a trial."""
+        return [each for each in self.attempts if each.station in trial.healthy and each.span.start in trial.span]
+
+    def describe(self, number: int) -> str:
+        sent = self.sent[number]
+        return f"message {number} from {sent.sender} to {sent.to or sent.topic}, {sent.span}"
 
     def note_permissions(self, change: Span) -> None:
         """Record who has gained or lost a topic by a change of `groups` or `receivers`."""

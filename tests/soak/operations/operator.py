@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from examples.support.cluster import Station
 from roamcast.mh_agent import generate_keys
 from tests.soak.operations.group import Group
-from tests.soak.operations.history import Account, Answer, History, Span
+from tests.soak.operations.history import SIGN_UP, Account, Answer, History, Span
 from tests.soak.operations.requests import Request, Requests
 
 
@@ -20,6 +20,7 @@ class Operator:
         self._group = group
         self._history = history
         self._make = requests.make
+        self._post_once = requests.post_once
         self._lock = threading.Lock()
         self.secrets: dict[str, str] = {}
         """The secret key for each public key."""
@@ -32,8 +33,18 @@ class Operator:
         key = account.key if account else self._new_key()
         arguments = [name, f"--public-key={key}", "--groups", group, "--out", "-"]
         body = {"name": name, "public_key": key, "groups": [group]}
-        with self._change(at, Request("hosts enrol", arguments, "/hosts", body, name)):
+        with self._change(at, Request(SIGN_UP, arguments, "/hosts", body, name)):
             self._note_enrolment(name, key, group)
+
+    def sign_up(self, at: Station, name: str) -> bool:
+        """Try once to enrol a new phone, and return whether that has succeeded."""
+        key, start = self._new_key(), self._history.now()
+        body = {"name": name, "public_key": key, "groups": ["phones"]}
+        if has_succeeded := self._post_once(at, Request(SIGN_UP, [name], "/hosts", body, name)):
+            with self._lock:
+                self._note_enrolment(name, key, "phones")
+                self._history.note_permissions(self._history.since(start))
+        return has_succeeded
 
     def enrol_many(self, at: Station, names: Sequence[str]) -> None:
         keys = {name: self._new_key() for name in names}
@@ -88,6 +99,11 @@ class Operator:
 
     def add_members(self, at: Station, group: str, names: Sequence[str]) -> None:
         with self._change(at, Request("host-groups add", [group, *names], f"/groups/{group}/add", {"hosts": names})):
+            self._history.groups.setdefault(group, set()).update(names)
+
+    def add_many_members(self, at: Station, group: str, names: Sequence[str]) -> None:
+        """Make a bulk change by a command. If the station goes down, the command finishes it in the store."""
+        with self._change(at, Request("host-groups add", [group, *names])):
             self._history.groups.setdefault(group, set()).update(names)
 
     def drop_member(self, at: Station, group: str, name: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 from examples.support.cluster import Station
 from roamcast.mss_station.testing import GroupError
 from tests.soak.operations.group import PATIENCE_S, Group
-from tests.soak.operations.history import Answer, History
+from tests.soak.operations.history import Answer, Attempt, History, Span
 
 PAUSE_S = 0.5
 USAGE_ERROR = 2
@@ -60,14 +60,8 @@ class Requests:
         while True:
             if self._group.has_left(station):
                 station = self._group.peers_of(station)[0]
-            start = history.now()
-            outcome = self._run(station, request) if by_command else self._post(station, request)
-            answer = Answer(request.host, station.id, history.since(start), by_command)
-            self._log(request, answer, outcome)
+            answer, outcome = self._attempt(station, request, by_command)
             if not outcome.error:
-                if request.host and "host" in outcome.result:
-                    answer.number = outcome.result["host"]["number"]
-                    history.answers.append(answer)
                 return outcome.result
             if request.has_succeeded and request.has_succeeded(station):
                 return None
@@ -76,6 +70,23 @@ class Requests:
                 history.answers.append(answer)
             if history.now() > deadline or self.cancelled.wait(PAUSE_S):
                 raise GroupError(f"{request.command} {request.host} keeps failing at {station.id}: {outcome.error}")
+
+    def post_once(self, station: Station, request: Request) -> bool:
+        """Make a request over HTTP without repeating it, and return whether it has succeeded."""
+        _, outcome = self._attempt(station, request, by_command=False)
+        return not outcome.error
+
+    def _attempt(self, station: Station, request: Request, by_command: bool) -> tuple[Answer, _Outcome]:
+        history = self._history
+        history.attempts.append(attempt := Attempt(request.command, station.id, Span(history.now())))
+        outcome = self._run(station, request) if by_command else self._post(station, request)
+        attempt.error, attempt.span.end = outcome.error, history.now()
+        answer = Answer(request.host, station.id, attempt.span, by_command)
+        self._log(request, answer, outcome)
+        if not outcome.error and request.host and "host" in outcome.result:
+            answer.number = outcome.result["host"]["number"]
+            history.answers.append(answer)
+        return answer, outcome
 
     def _run(self, station: Station, request: Request) -> _Outcome:
         done = self._group.code.run(*request.command.split(), station.directory, *request.arguments, "--json")

@@ -1,4 +1,4 @@
-"""One run: build a group, play the episodes of its scenario, and judge the history."""
+"""One run: build a group, play the episodes and faults of its scenario, and judge the history."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 from roamcast.mss_station import Error
-from tests.soak.operations import episodes, workload
+from tests.soak.operations import episodes, lasting_faults, workload
 from tests.soak.operations.checker import check
 from tests.soak.operations.code import Code
 from tests.soak.operations.context import Context
@@ -23,11 +23,11 @@ from tests.soak.operations.history import History
 from tests.soak.operations.inventory import take_inventory
 from tests.soak.operations.operator import Operator
 from tests.soak.operations.requests import Requests
-from tests.soak.operations.scenario import ABSENCES, Scenario
-from tests.support.incoming_links import reconnect, throttle
+from tests.soak.operations.scenario import ABSENCES, Episode, Scenario
+from tests.soak.operations.trials import report_sign_ups
 
 SIGN_UP_S = 0.4
-THREADS = 32
+THREADS = 64
 
 
 def run(scenario: Scenario, home: Path, code: Code) -> list[str]:
@@ -56,6 +56,8 @@ def run(scenario: Scenario, home: Path, code: Code) -> list[str]:
     show(f"{len(history.accounts):,} hosts, {len(history.sent):,} messages, {len(history.deliveries):,} deliveries")
     for excuse, count in sorted(verdict.excused.items()):
         show(f"excused: {excuse} ({count})")
+    for line in report_sign_ups(history):
+        show(line)
     return failures + verdict.failures()
 
 
@@ -84,11 +86,13 @@ def _play(context: Context) -> None:
         context.show("-- enrolling")
         workload.populate(context)
         context.fleet.is_talking = True
-        with context.repeating(workload.steady_sign_up(context), SIGN_UP_S):
-            for number, episode in enumerate(context.scenario.episodes):
-                context.episode = number
-                context.show(f"-- {episode}")
-                episodes.play(context, episode)
+        sign_up, numbered = workload.steady_sign_up(context), list(enumerate(context.scenario.episodes))
+        with context.repeating(sign_up, SIGN_UP_S):
+            _play_episodes(context, numbered[:-1])
+        for fault in context.scenario.faults:
+            lasting_faults.play(context, fault)
+        with context.repeating(sign_up, SIGN_UP_S):
+            _play_episodes(context, numbered[-1:])
             if context.scenario.forgets:
                 context.show("-- forgetting")
                 episodes.forget(context)
@@ -96,13 +100,19 @@ def _play(context: Context) -> None:
         context.fleet.drain()
 
 
+def _play_episodes(context: Context, numbered: list[tuple[int, Episode]]) -> None:
+    for number, episode in numbered:
+        context.episode = number
+        context.show(f"-- {episode}")
+        episodes.play(context, episode)
+
+
 def _take_inventories(context: Context) -> None:
     """Let the stations converge, also after an episode has failed, and then list what they have."""
     group = context.group
     for station in group.members:
         station.retired = group.has_left(station)
-        throttle(group, station)
-        reconnect(group, station)
+        lasting_faults.heal(group, station)
     group.wait_all_ready()
     context.operator.sync(group.members)
     for station in group.members:

@@ -18,6 +18,8 @@ MOVING = ("news", "weather")
 """Topics that pass from one host group to the next, so that their subscribers are permitted at all times."""
 OFFERS = "offers"
 """A topic for `@premium`, which loses members."""
+ROOM = "room"
+"""A topic and its host group, which gains one member and loses one in each trial."""
 NEW_HOSTS = 5
 NAMES_MAX = 1_000
 """In one request over HTTP."""
@@ -45,7 +47,7 @@ def populate(context: Context) -> None:
     operator.add_topic(first, OFFERS, "@premium")
     for topic in (ALERTS, *MOVING):
         operator.add_topic(first, topic, "@phones")
-    for topic in map(vault, range(len(scenario.episodes))):
+    for topic in (ROOM, *map(vault, range(len(scenario.episodes)))):
         operator.add_members(first, topic, BACKENDS)
         operator.add_topic(first, topic, f"@{topic}")
     operator.sync(members)
