@@ -1,0 +1,106 @@
+"""No sign-up at two healthy stations fails because the third is slow or busy."""
+
+from __future__ import annotations
+
+import math
+import resource
+
+import pytest
+
+from tests.integration.station.trios import PATIENT, Trio, members, sign_up, steady_sign_ups
+from tests.support.machine_faults import count_slow_syncs, narrow_links, slow_disk
+from tests.support.waiting import until
+
+OVERFLOW = 12_000
+"""More keys than a station queues for a peer."""
+
+
+@pytest.fixture(autouse=True)
+def no_repetitions(monkeypatch):
+    """`Admin` would otherwise hide a temporary refusal for 15 s."""
+    monkeypatch.setattr("roamcast.mss_station.admin.client.START_WAIT_S", 0)
+
+
+def assert_same_hosts(group: Trio) -> None:
+    group.sync()
+    assert len({tuple(station.admin.hosts.list()) for station in group.stations}) == 1
+
+
+def test_sign_ups_succeed_beside_the_slow_disk_of_a_peer_that_counts_as_up(tmp_path):
+    with Trio(tmp_path, PATIENT) as group:
+        s1, s2, s3 = group.stations
+        slow_disk(s3, math.inf)
+        s1.admin.topics.add("weather")
+        until(lambda: count_slow_syncs(s3), "s3 waits for its disk")
+        sign_up(s1, s2, s1, s2)
+        slow_disk(s3, 0)
+        assert_same_hosts(group)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("sync_s", "syncs"), [(0.3, 20), (1.2, 10), (2.5, 12), (10, 3)])
+def test_sign_ups_succeed_beside_a_slow_disk(tmp_path, sync_s, syncs):
+    with Trio(tmp_path) as group:
+        s1, s2, s3 = group.stations
+        backend, _ = group.agent("backend", "s1"), group.agent("ada", "s2")
+
+        def has_synced_enough():
+            backend.send("ada", "traffic")
+            return count_slow_syncs(s3) >= syncs
+
+        with steady_sign_ups(s1, s2):
+            slow_disk(s3, sync_s)
+            until(has_synced_enough, "the slow syncs")
+        slow_disk(s3, 0)
+        assert_same_hosts(group)
+
+
+@pytest.mark.long
+def test_sign_ups_succeed_beside_a_narrow_link(tmp_path):
+    with Trio(tmp_path) as group:
+        s1, s2, s3 = group.stations
+        narrow_links(group, s3, round_trip_s=0.3, bits_per_s=32_000)
+        with steady_sign_ups(s1, s2):
+            group.begin_bulk_change(s1, 2_000).result()
+        narrow_links(group, s3)
+        assert_same_hosts(group)
+
+
+@pytest.mark.parametrize("names", [50, pytest.param(OVERFLOW, marks=pytest.mark.long)])
+def test_sign_ups_succeed_while_a_slow_peer_falls_silent_misses_changes_and_rolls_back(tmp_path, names):
+    with Trio(tmp_path) as group:
+        s1, s2, s3 = group.stations
+        with steady_sign_ups(s1, s2):
+            slow_disk(s3, math.inf)
+            group.begin_bulk_change(s1, names).result()
+            until(lambda: any(link["heard_s"] > 3 for link in s1.status()["links"]), "s3 misses its heartbeats")
+
+            limits = resource.prlimit(s3.process.pid, resource.RLIMIT_FSIZE)
+            resource.prlimit(s3.process.pid, resource.RLIMIT_FSIZE, (0, limits[1]))
+            slow_disk(s3, 0.3)
+            until(lambda: s3.admin.health().reason == "store_failed", "a commit of s3 fails")
+            sign_up(s1, s2)
+
+            resource.prlimit(s3.process.pid, resource.RLIMIT_FSIZE, limits)
+            until(lambda: s3.admin.health().reason != "store_failed", "s3 commits again")
+        slow_disk(s3, 0)
+        assert_same_hosts(group)
+        assert len(members(s3, "all")) == names
+
+
+@pytest.mark.parametrize(
+    ("names", "round_trip_s", "arrived"), [(800, 0.3, 200), pytest.param(8_000, 0.08, 8_000, marks=pytest.mark.long)]
+)
+def test_sign_ups_succeed_during_a_bulk_change_at_a_peer(tmp_path, names, round_trip_s, arrived):
+    with Trio(tmp_path) as group:
+        s1, s2, s3 = group.stations
+        narrow_links(group, s2, 0.08)
+        narrow_links(group, s1, round_trip_s)
+        change = group.begin_bulk_change(s1, names)
+        until(lambda: len(members(s2, "all")) > 50, "the change is under way")
+        with steady_sign_ups(s2, s3):
+            until(lambda: len(members(s3, "all")) >= arrived, "the change arrives", 300)
+        narrow_links(group, s1)
+        change.result()
+        assert_same_hosts(group)
+        assert [len(members(station, "all")) for station in (s2, s3)] == [names, names]
