@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing
 
 import pytest
 
@@ -10,6 +11,9 @@ from examples.support.cluster import Cluster
 from examples.support.commands import station_command
 from roamcast.mss_station.log.files import segments
 from tests.integration.outcomes import stored, texts, wait_replicated
+from tests.soak.operations.code import Code
+from tests.soak.operations.group import Group
+from tests.soak.operations.history import History
 from tests.support import machine_faults
 from tests.support.machine_faults import shift_clock
 from tests.support.waiting import TIMEOUT_S, until
@@ -108,3 +112,21 @@ def test_a_wrong_clock_deletes_no_invitation_and_no_log(tmp_path, lead_s):
         wait_aside(s3)
         assert len(s3.status()["invitations"]) == 1
         assert before <= set(segments(s3.directory))
+
+
+def test_peers_of_an_earlier_release_are_witnesses(tmp_path, tmp_path_factory, lead_s):
+    code = Code.of("0.5.0", tmp_path_factory.mktemp("released"))
+    with closing(Group(tmp_path, 2, code, History())) as group:
+        (first,) = group.stations
+        first.start()
+        for _ in range(2):
+            group.add(code.check("invite", first.directory).strip()).start()
+        group.wait_all_ready()
+        first.launch = machine_faults.launch
+        first.restart()
+        group.wait_all_ready()
+        shift_clock(first, lead_s)
+        wait_aside(first)
+        shift_clock(first, 0)
+        until(lambda: first.admin.health().ready, "the upgraded station returns")
+        assert_no_clock_is_ahead(group)
