@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.simulator.nodes.lan import REMOVED, membership, membership_key
-from tests.unit.middleware.lan_update.test_catch_up import KEYS, behind, count, cut_short, missed, step_until, write_all
+from tests.unit.middleware.lan_update.transfers import KEYS, behind, count, cut_short, missed, step_until, write_all
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.middleware.lan_update.test_catch_up import KEYS, count, missed, step_until
+from tests.unit.middleware.lan_update.transfers import KEYS, count, missed, step_until
 
 
 def begin(lan, name, key="k"):
