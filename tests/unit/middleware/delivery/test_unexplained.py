@@ -166,6 +166,12 @@ def test_the_usual_check_follows_the_end_of_the_wait(group, end):
     assert not group.disks[2].unexplained | group.disks[3].unexplained
 
 
+def test_the_end_of_the_subscription_answers_its_repetition(group):
+    subscribe(group, group.a)
+    ENDS["answer"](group)
+    assert group.after_checks() == [b"~t", b"direct"]
+
+
 def test_an_answer_covers_no_later_subscription():
     group = Group()
     serial = group.cores[2].review_unexplained()
