@@ -389,6 +389,11 @@ class Uplink:
         else:
             kind, addressee, body = self._addressed(session, frame, needs_check)
         if is_subscribing and self._repeats_undecided(session, kind, addressee):
+            unexplained = self.subscriptions.unexplained
+            if kind is Kind.NOSUB and unexplained.expects_answer(session.host_id[0], addressee):
+                unexplained.holds_senders = True
+                self.backpressure.hold(session)
+                return
             kind, body = Kind.SUB, b""  # it stays as it is: in force, or paused
         elif catch_up.is_incomplete and catch_up.is_provisional(kind, session.host_id[0], addressee):
             kind, addressee = (Kind.NOSUB, addressee) if kind is Kind.SUB else (Kind.REFUSED, session.host_id[0])

@@ -27,6 +27,10 @@ class Unexplained:
         """The number of the newest record. Those from before the start have 0."""
         self._hosts: dict[int, dict[int, dict[int, int]]] = {}
         """The number of each record, by host, topic and source."""
+        self.silent: Collection[int] = ()
+        """The slots of the peers from which the driver expects no answer."""
+        self.holds_senders = False
+        """Whether a repeated SUB waits for the next review."""
         self._is_unreviewed = UNREVIEWED in stored
         for key in sorted(stored):
             if key != UNREVIEWED:
@@ -36,7 +40,7 @@ class Unexplained:
         return host in self._hosts
 
     def __bool__(self) -> bool:
-        return bool(self._hosts)
+        return bool(self._hosts) or self.holds_senders
 
     def hosts(self) -> list[int]:
         """Return the hosts that have a record."""
@@ -49,6 +53,10 @@ class Unexplained:
     def pauses(self, host: int) -> bool:
         """Return whether one of the host's unexplained subscriptions is denied."""
         return host in self._hosts and not all(self._station.topics.may_receive(t, host) for t in self._hosts[host])
+
+    def expects_answer(self, host: int, topic: int) -> bool:
+        """Return whether a source of this subscription responds, so that a decision about it will follow soon."""
+        return any(source not in self.silent for source in self._hosts.get(host, {}).get(topic, ()))
 
     def sources(self) -> list[int]:
         """Return the slots of the stations for which a host's stream waits."""

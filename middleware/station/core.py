@@ -469,13 +469,19 @@ class StationCore:
         self.subscriptions.end_check()
         self._release()
 
-    def review_unexplained(self) -> int:
+    def review_unexplained(self, silent: Collection[int] = ()) -> int:
         """Delete the obsolete records of unexplained subscriptions, and return the serial number of the newest.
 
         While `has_unexplained`, the driver calls this regularly, and fetches all that the `awaited_sources` have.
+        `silent` has the slots of the peers that do not respond.
         """
+        unexplained = self.subscriptions.unexplained
+        unexplained.silent = silent
         self.subscriptions.review_unexplained()
-        return self.subscriptions.unexplained.serial
+        if unexplained.holds_senders:
+            unexplained.holds_senders = False
+            self._release()
+        return unexplained.serial
 
     def source_answered(self, slot: int, serial: int) -> None:
         """Note that the core has all the configuration that `slot` had when `review_unexplained` returned `serial`."""

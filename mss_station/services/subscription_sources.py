@@ -46,7 +46,8 @@ class SubscriptionSources:
             self._asks.clear()
             return
         engine.open_tick()
-        serial = engine.core.review_unexplained()
+        expected = engine.replicator.catch_up.expected()
+        serial = engine.core.review_unexplained([p.slot for p in self._registry.stations() if p.id not in expected])
         for id, slot in self._sources().items():
             if id not in self._asks:
                 self._asks[id] = _Ask(slot, engine.replicator.fetch(), serial)

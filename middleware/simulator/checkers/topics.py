@@ -57,8 +57,6 @@ class TopicState:
     retained: dict[str, list[Sent]] = field(default_factory=dict)
     ended_upto: int = 0
     """SUBs up to this index among the identity's own messages are void."""
-    revoked_upto: dict[str, int] = field(default_factory=dict)
-    """Topic -> index of the identity's last own message when it was notified that the subscription has ended."""
     may_end: set[str | None] = field(default_factory=set)
     """Topics that may end without a revocation: a SUB was disputed, or sent before the end of all subscriptions."""
     before_ends: list[tuple[dict[str, Subscription], list[tuple[str, str, Subscription | None]], int]] = field(
@@ -100,22 +98,13 @@ class TopicChecker:
         """Return whether a topic message or a subscription change must be delivered to this identity."""
         if message.kind not in SENT_KINDS:
             same = message.sender == identity.number
-            ended = message.index <= self.of(identity).ended_upto or self._is_answered_by_end(message, identity)
+            ended = message.index <= self.of(identity).ended_upto
             return same and (message.kind == "unsub" or (self._stays(message) and not ended))
         entered = message.delivered_to_any or (message.known is True and not message.refused)
         subscriptions = self.of(identity).covering(message.topic or "")
         return entered and any(
             subscription.is_certain and self._follows(message, subscription, identity) for subscription in subscriptions
         )
-
-    def _is_answered_by_end(self, sub: Sent, identity: Identity) -> bool:
-        """Return whether a forbidden SUB has been followed by the end of the subscription, in place of a refusal.
-
-        A station accepts the repetition of a subscription while it cannot tell a revocation from a missing grant.
-        """
-        if self.permissions is None or not sub.topic or sub.index > self.of(identity).revoked_upto.get(sub.topic, 0):
-            return False
-        return not self.permissions.certain(sub.host, sub.topic, "receive")[0]
 
     def _follows(self, message: Sent, subscription: Subscription, identity: Identity) -> bool:
         """Return whether a message certainly follows the SUB of a subscription."""
@@ -217,7 +206,6 @@ class TopicChecker:
             )
         seen.subs.pop(topic, None)
         seen.changes = [change for change in seen.changes if change[1] != topic]
-        seen.revoked_upto[topic] = identity.past.get(identity.number, 0)
 
     def subs_sent(self, identity: Identity) -> list[Sent]:
         """Return the SUBs that the identity has sent so far."""

@@ -6,7 +6,7 @@ import pytest
 
 from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.effects import Persist
-from roamcast.middleware.model.host_frames import Leave
+from roamcast.middleware.model.host_frames import Leave, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import Topic, Topics
 from roamcast.middleware.station.core import StationCore
@@ -136,7 +136,14 @@ def test_a_successor_keeps_the_subscription(group):
     group.assert_waits_for_the_grant(3)
 
 
+def test_a_repeated_subscription_waits_for_a_source_that_responds(group):
+    assert [type(frame) for frame in group.a.publish(SUB, "t")] == [Wait]
+    group.tick(2, lambda core: core.review_unexplained(silent=[1]))
+    assert isinstance(group.a.received[-1], Uack)
+
+
 def test_the_paused_host_repeats_its_subscription_and_sends(group):
+    group.tick(2, lambda core: core.review_unexplained(silent=[1]))
     group.a.publish(SUB, "t")
     group.a.publish(SUB, "u")
     group.a.send(b"sent", "p")
