@@ -3,7 +3,7 @@
 This module decides when a round with a peer is needed (`end_marks`), and what its end proves (`completeness`). The node
 is *behind* a peer until a round has ended that began after the start, the last new link, the last gap in the peer's
 packets and the last entry of a partial transfer from it. Otherwise it is in step, and receives whole batches. It may
-still lag, so its driver makes a *quick check* before a final decision (`fetch`, `answered` and `awaited`).
+still lag, so its driver makes a *quick check* before a final decision (`fetch` and `unchecked`).
 
 Nothing waits for a peer that is unreachable, stale or has stopped making progress. That ends only the waiting: a
 partial transfer stays on record until a mark ends it, or its source is removed from the group.
@@ -105,6 +105,18 @@ class CatchUp:
         respond, those suffice.
         """
         return [] if len(answered) >= self._needed() else [id for id in self.expected() if id not in answered]
+
+    def unchecked(self, ticket: int) -> list[str]:
+        """Return the `awaited` peers of the quick check for which `fetch` returned `ticket`.
+
+        In a pair, this node has every change with two copies. So it stops waiting for an overdue packet, unless there
+        is a sign that the peer has more.
+        """
+        if len(self.peers) == 1:
+            (peer,) = self.peers.values()
+            if peer.session.timeouts and peer.is_drained and peer.rounds.received > peer.fetch and not self.behind():
+                return []
+        return self.awaited(self.answered(ticket))
 
     def _needed(self) -> int:
         return max(1, len(self.peers) - 1)

@@ -126,11 +126,14 @@ class LanNode:
 
     # ---- local updates ----
 
-    def put(self, key: str, value: bytes | None, *, yields: bool = False, amends: bool = False) -> Version:
+    def put(
+        self, key: str, value: bytes | None, *, yields: bool = False, amends: bool = False, age: int = 0
+    ) -> Version:
         """Set `key` to `value`, or delete it if `value` is None.
 
         With `yields`, the entry loses against every ordinary entry of the key, even an earlier one, provided that this
         node has none yet. With `amends`, it directly follows the stored entry, and so loses against a concurrent one.
+        With `age`, an ordinary entry counts as written that many microseconds ago.
 
         Returns:
             The version of the new entry.
@@ -142,7 +145,7 @@ class LanNode:
         replica = self._replica
         held = replica.entries.get(key)
         holders = frozenset({self._own}) if value is None else frozenset()
-        version = self._yielding_version(held) if yields else self._version(held)
+        version = self._yielding_version(held) if yields else self._version(held, age)
         if amends and held is not None:
             version = self._version_after(held)
         entry = Entry(key, version, value, held.version if held else None, holders=holders)
@@ -157,9 +160,9 @@ class LanNode:
         replica.commit()
         return entry.version
 
-    def _version(self, held: Entry | None) -> Version:
+    def _version(self, held: Entry | None, age: int = 0) -> Version:
         """Return a version above that of the key's stored entry `held`, even if the clock is behind it."""
-        wall = self._replica.wall
+        wall = self._replica.wall - age
         # Suppose that this node is restored from a backup, with its clock set back, and writes a key again at the same
         # reading of its clock. Without the boot id, two values would have one version, and the nodes would never
         # converge.

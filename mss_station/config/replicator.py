@@ -8,7 +8,8 @@ would begin with failed packets.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
 from roamcast.middleware.lan_update.catch_up import CatchUp
@@ -116,6 +117,7 @@ class ConfigReplicator:
         """By peer id: the number of the last packet that a connection has accepted."""
         self._started = False
         self._now = 0
+        self._asked_at: int | None = None
         self._writes: list[LanWrite] = []
         self._sends: list[SendLan | Acknowledge] = []
         self._failed: list[tuple[str, int]] = []
@@ -196,10 +198,25 @@ class ConfigReplicator:
         # Likewise, the empty list of a group that s1 takes for new would remove the members that s2 has listed.
         is_doubtful = self.catch_up.is_cut_off() or self._registry.catch_up.is_incomplete
         yields = (is_doubtful and assumes_absence(key, value)) or (key.startswith(schema.HOSTS) and key in self.entries)
-        version = self._node.put(key, value, yields=yields, amends=amends)
+        age = 0 if self._asked_at is None or not key.startswith(schema.HOSTS) else max(0, self._now - self._asked_at)
+        version = self._node.put(key, value, yields=yields, amends=amends, age=age)
         self._has_input = True
         self.confirmations.stage(key, version)
         return version
+
+    @contextmanager
+    def dated(self, asked_at: int) -> Iterator[None]:
+        """Give the hosts that the block enrols the version of the monotonic time `asked_at`, when their inquiry began.
+
+        Suppose that this station hears that a name is free, and then spends seconds in a commit. A peer that starts
+        meanwhile takes it for down, enrols the name, and stores a message. This station's record is written later,
+        but must lose.
+        """
+        self._asked_at = asked_at
+        try:
+            yield
+        finally:
+            self._asked_at = None
 
     def search_purged(self, is_wanted: Callable[[str], bool]) -> list[str]:
         """Call `LanNode.search_purged`."""

@@ -93,7 +93,9 @@ class EnrolmentRaces:
         self._check(unanswered)
         if engine.clock.now() > enrolment.began_at + ANSWER_WITHIN:  # a rival may have stopped waiting for this station
             raise StationStarting("no host can be enrolled now: this station is too slow; use another station")
-        answer = self._enrol(enrolment.request)
+        # The unconfirmed record of a rival that has crashed must lose, even if its inquiry began after this one.
+        with engine.replicator.dated(engine.clock.now() if enrolment.inquiry.has_lost_rival else enrolment.began_at):
+            answer = self._enrol(enrolment.request)
         engine.after_commit(enrolment.note_commit)
         self._compare(enrolment, answer)
 

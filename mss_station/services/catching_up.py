@@ -159,7 +159,7 @@ class CatchUpMonitor:
 
     def _check_refusals(self) -> None:
         catch_up, core = self._replicator.catch_up, self._engine.core
-        if self._refusal_check is not None and not catch_up.awaited(catch_up.answered(self._refusal_check)):
+        if self._refusal_check is not None and not catch_up.unchecked(self._refusal_check):
             self._refusal_check = None
             core.end_refusal_check()
         if core.begin_refusal_check():

@@ -64,10 +64,10 @@ class Marks:
 
     def awaited(self) -> list[str]:
         """Return the peers whose marks are still needed."""
-        catch_up, answered = self._replicator.catch_up, self.answered()
-        return (
-            [id for id in catch_up.expected() if id not in answered] if self._from_all else catch_up.awaited(answered)
-        )
+        catch_up = self._replicator.catch_up
+        if self._from_all:
+            return [id for id in catch_up.expected() if id not in self.answered()]
+        return catch_up.unchecked(self._ticket)
 
 
 class NewKeys:
@@ -78,6 +78,11 @@ class NewKeys:
         self._inquiry = Inquiry(tuple(keys))
         self._asked_of: Inquiries | None = None
         self._is_written = self._is_due = False
+
+    @property
+    def has_lost_rival(self) -> bool:
+        """Whether the inquiry leaves out a rival, which may have written before it lost its link."""
+        return not self._inquiry.rivals.isdisjoint(self._inquiry.left_out)
 
     def written(self) -> None:
         """Let the next check exchange the entries of the keys."""

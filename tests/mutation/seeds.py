@@ -232,9 +232,9 @@ KILLS = (
         "deleted key resurrected",
         {"story": "backup", "old_backups": 2, "young_backups": 0, "purges": True},
     ),
-    Kill("former_speaks", "lan", 6, "not converged", {"story": "night"}),
+    Kill("former_speaks", "lan", 7, "not converged", {"story": "night"}),
     Kill("no_repeat", "lan", 1, "not converged", {"story": "partition"}),
-    Kill("stale_relays", "lan", 4, "stale entry sent", {"story": "night"}),
+    Kill("stale_relays", "lan", 1, "stale entry sent", {"story": "night"}),
     # An entry is durable before it is acknowledged, and so is the time at which the node was last up to date.
     Kill("late:PutEntry", "lan", 16, "holders shrank", {"story": "plain"}),
     Kill("disk:PutAlive", "lan", 20, "update late", {"story": "plain", "purges": True}),
@@ -244,7 +244,7 @@ KILLS = (
     Kill("drops_unnumbered", "lan", 31, "not caught up", {}),
     Kill("mark_after_gap", "lan", 33, "not caught up", {}),
     Kill("offer_unsent", "lan", 181, "not caught up", {}),
-    Kill("mixture_spreads", "lan", 7, "not caught up", {}),
+    Kill("mixture_spreads", "lan", 5, "not caught up", {}),
     Kill("disk:PutIncomplete", "lan", 5, "not caught up", {}),
     Kill("denial_unchecked", "topics", 1, "ended without cause", {}),
     # The LOP reference protocol.

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import math
 import resource
+import signal
+import time
 
 import pytest
 
-from tests.integration.station.trios import PATIENT, Trio, members, sign_up, steady_sign_ups
+from roamcast.mh_agent import Agent, generate_keys
+from tests.integration.station.catch_up_checks import events_before_the_end
+from tests.integration.station.trios import CHANCE_S, PATIENT, Trio, members, sign_up, steady_sign_ups
 from tests.support.machine_faults import count_slow_syncs, narrow_links, slow_disk
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT_S, until
 
 OVERFLOW = 12_000
 """More keys than a station queues for a peer."""
@@ -53,6 +57,36 @@ def test_sign_ups_succeed_beside_a_slow_disk(tmp_path, sync_s, syncs):
             until(has_synced_enough, "the slow syncs")
         slow_disk(s3, 0)
         assert_same_hosts(group)
+
+
+def test_a_station_that_pauses_after_its_inquiry_does_not_replace_a_host_from_the_meantime(tmp_path, monkeypatch):
+    monkeypatch.setattr("roamcast.mss_station.admin.client.START_WAIT_S", TIMEOUT_S)
+    keys = generate_keys()
+    with Trio(tmp_path, PATIENT) as group:
+        s1, s2, s3 = group.stations
+        backend = group.agent("backend", "s2")
+        group.sync()
+        s1.stop()
+
+        # The signals put the answer of s2 and a message into one tick of s3, whose commit then hangs.
+        s2.process.send_signal(signal.SIGSTOP)
+        late = group.pool.submit(s3.admin.hosts.enrol, "ann", public_key=keys.public)
+        time.sleep(CHANCE_S)
+        s3.process.send_signal(signal.SIGSTOP)
+        s2.process.send_signal(signal.SIGCONT)
+        backend.send("backend", "traffic")
+        time.sleep(CHANCE_S)
+        slow_disk(s3, math.inf)
+        s3.process.send_signal(signal.SIGCONT)
+        until(lambda: count_slow_syncs(s3), "s3 waits for its disk")
+
+        s1.start()
+        confirmed = s1.admin.hosts.enrol("ann", public_key=keys.public)
+        assert backend.send("ann", "welcome").wait(TIMEOUT_S) == "stored"
+        slow_disk(s3, 0)
+        assert late.result().host == confirmed.host
+        with Agent(confirmed.credential, state=tmp_path / "ann.state", secret_key=keys.secret) as phone:
+            assert events_before_the_end(backend, phone) == ["welcome"]
 
 
 @pytest.mark.long

@@ -149,7 +149,7 @@ def test_a_handshake_of_another_major_version_has_its_own_error() -> None:
             decode(data)
         assert caught.value.code == "version"
     for major in (1, 3):
-        with pytest.raises(OtherVersion, match=rf"version {major}\.0; this side speaks 2\.3"):
+        with pytest.raises(OtherVersion, match=rf"version {major}\.0; this side speaks 2\.4"):
             decode_peer(dumps([32, [major, 0], "group"]))
     for data in (dumps([1, 2, "anna"]), dumps([1, [1, 0], "anna"]), dumps([1])):  # no version; ours, but broken
         with pytest.raises(DecodeError) as broken:

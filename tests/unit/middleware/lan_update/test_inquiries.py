@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.middleware.lan_update.transfers import KEYS, count, missed, step_until
+from tests.unit.middleware.lan_update.transfers import KEYS, count, missed, step_until, write_all
 
 
 def begin(lan, name, key="k"):
@@ -36,7 +36,21 @@ def test_a_quick_check_needs_all_peers_but_one_and_at_least_one(make_lan, names,
     catch_up = lan.up["a"].catch_up
     ticket = lan.act("a", lambda node: catch_up.fetch())
     deliver_among(lan, answering)
-    assert catch_up.awaited(catch_up.answered(ticket)) == list(left)
+    assert catch_up.unchecked(ticket) == list(left)
+
+
+@pytest.mark.parametrize(("is_in_batch", "left"), [(False, []), (True, ["b"])])
+def test_in_a_pair_only_an_inquiry_or_a_batch_outlasts_an_overdue_packet(make_lan, is_in_batch, left):
+    lan = make_lan("a", "b", entries_max=5)
+    if is_in_batch:
+        write_all(lan, "b")
+        lan.deliver_packet(*lan.wire.pop(0)[1])
+    ticket = lan.act("a", lambda node: node.catch_up.fetch())
+    inquiry = begin(lan, "a")
+    lan.now += lan.settings.packet_timeout
+    lan.act("a", lambda node: node.in_transit("b"))
+    assert lan.up["a"].catch_up.unchecked(ticket) == left
+    assert awaited(lan, "a", inquiry) == ["b"]
 
 
 def test_a_peer_is_awaited_until_it_is_down(lan):
@@ -88,6 +102,8 @@ def test_a_rival_is_awaited_for_as_long_as_it_is_linked(lan):
     lan.act("a", lambda node: node.catch_up.unreachable("c", is_linked=True))
     assert awaited(lan, "a", inquiry) == ["c"]
     lan.act("a", lambda node: node.catch_up.unreachable("c"))
+    assert awaited(lan, "a", inquiry) == ["b"], "b may have confirmed the record of c since its last mark"
+    deliver_among(lan, "ab")
     assert awaited(lan, "a", inquiry) == []
 
 

@@ -92,6 +92,17 @@ def test_a_packet_that_was_made_before_the_question_is_no_answer(pair, seed, is_
     assert pair.one.directory.named("ann") == RIVAL
 
 
+def test_a_record_that_rests_on_an_old_answer_loses_against_one_from_the_meantime(pair):
+    asked_at = pair.one.now
+    pair.other.now += SECOND
+    pair.other.tick(lambda port: port.put(KEY, schema.host_value(RIVAL)))
+    pair.one.now += 2 * SECOND
+    with pair.one.port.dated(asked_at):
+        pair.one.tick(lambda port: port.put(KEY, schema.host_value(ANN)))
+    pair.settle()
+    assert pair.one.directory.named("ann") == pair.other.directory.named("ann") == RIVAL
+
+
 def test_an_inquiry_is_repeated_after_a_rollback(pair):
     inquiry = inquire(pair.one)
     pair.one.roll_back()

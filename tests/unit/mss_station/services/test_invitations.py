@@ -196,5 +196,5 @@ def test_an_endpoint_conflict_suggests_a_lost_store() -> None:
 
 
 def test_the_record_of_a_new_station_matches_its_join() -> None:
-    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY, link=3)
+    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY, link=4)
     assert record_of(replace(JOIN, host_key=OTHER), 4).key_for_hosts == OTHER
