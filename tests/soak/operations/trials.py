@@ -49,6 +49,7 @@ def trial(
             context.in_background(_dismiss, context, record, guest, healthy[1])
         context.in_background(_welcome, context, record, f"guest-{number}", *healthy)
         time.sleep(seconds)
+        _send_behind_a_refusal(context, record)
     deadline = history.now() + STALL_S
     poll(context.are_steps_done, STALL_S)
     record.measured.end = history.now()
@@ -75,6 +76,14 @@ def _dismiss(context: Context, record: Trial, guest: str, at: Station) -> None:
     if "subscribed" in _notices(context.history, guest):
         record.awaited.append((guest, ROOM, "ended"))
     write_to(context, [guest])
+
+
+def _send_behind_a_refusal(context: Context, record: Trial) -> None:
+    """Let a phone write to another, which the profile forbids, and then to a backend."""
+    sender, other, *_ = (name for name in reversed(context.fleet.phones) if name not in record.exempt)
+    with context.fleet.device(sender) as device:
+        device.send(to=other)
+        device.send(to=BACKENDS[0])
 
 
 def _notices(history: History, guest: str) -> list[str]:
