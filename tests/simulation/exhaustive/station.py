@@ -43,7 +43,7 @@ class Plan(NamedTuple):
     enrols: bool = False
     rival: str = ""
     lead: int = 1
-    """The lead of the time of a record that is written after the rival's crash over that of one before it."""
+    """The lead of the time of a record that is dated after the rival's crash over that of one before it."""
 
 
 class View(NamedTuple):
@@ -86,7 +86,7 @@ class Station:
         self.node.begin(0, WALL)
         self.node.start()
         self.committed = 0
-        self.has_written = self.has_lost_rival = False
+        self.has_written = self.has_lost_rival = self.began_after_loss = False
         self.unlinked: dict[str, Sent] = {}
         """The packets that wait for a new link, by peer."""
         self.inquiry: Inquiry | None = None
@@ -148,6 +148,7 @@ class Station:
                     self.node.put(key, b"%d" % self.committed)
             case Signal.ENROL:
                 self.inquiry = self.node.inquiries.begin([HOST])
+                self.began_after_loss = self.has_lost_rival
             case Signal.END_GRACE:
                 self._continue_enrolment()
 
@@ -176,10 +177,16 @@ class Station:
         answered = self.node.inquiries.answered(self.inquiry)
         return self.answer is None and any(peer not in answered for peer in self.node.catch_up.behind())
 
+    def _record_time(self) -> int:
+        """A record is dated by its write if a rival is left out, and otherwise by the beginning of its inquiry."""
+        if self.began_after_loss or self.inquiry.rivals & self.inquiry.left_out:
+            return self.plan.lead
+        return -1 if self.has_lost_rival else 0  # at worst, the dead rival's inquiry began later
+
     def _continue_enrolment(self) -> None:
         node = self.node
         if HOST not in node.entries:
-            node.begin(0, WALL + self.plan.lead * self.has_lost_rival)
+            node.begin(0, WALL + self._record_time())
             node.put(HOST, self.id.encode(), yields=node.catch_up.is_cut_off() or bool(self.disk.incomplete))
             node.begin(0, WALL)
             self.has_written = True
