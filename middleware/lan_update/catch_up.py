@@ -85,9 +85,19 @@ class CatchUp:
             return comparing
         return [id for id, peer in self.peers.items() if id in comparing or (id in partial and peer.responds)]
 
-    def has_fetched(self, ticket: int) -> bool:
-        """Return whether this node has all that its responsive peers had when `fetch` returned `ticket`."""
-        return all(peer.rounds.received > ticket or not peer.responds for peer in self.peers.values())
+    def straggler(self) -> str | None:
+        """Return the only peer that this node is behind, if it has shown nothing new and the others suffice for checks.
+
+        A slow peer that is catching up itself can take very long to list its versions.
+        """
+        behind = self.behind()
+        if len(behind) != 1 or self.completeness.transfers or not self.peers[behind[0]].is_upgraded:
+            return None
+        return behind[0] if len(set(self.expected()).difference(behind)) >= self._needed() else None
+
+    def has_fetched(self, ticket: int, but: str | None = None) -> bool:
+        """Return whether this node has all that its responsive peers, except `but`, had at the `fetch` of `ticket`."""
+        return all(peer.rounds.received > ticket or not peer.responds or id == but for id, peer in self.peers.items())
 
     def answered(self, ticket: int) -> list[str]:
         """Return the peers from which this node has all that they had when `fetch` returned `ticket`."""

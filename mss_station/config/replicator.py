@@ -154,10 +154,15 @@ class ConfigReplicator:
         """Whether a responsive peer may have entries that the registry lacks. The node can be a tick ahead of it."""
         return self._was_behind or bool(self.catch_up.behind())
 
-    def state(self, *, is_linked: bool) -> CatchUpState:
-        """Return the node's state, as the same object while it lasts. `is_linked` is false until a peer answers."""
+    def state(self, *, is_linked: bool, omits_straggler: bool = False) -> CatchUpState:
+        """Return the node's state, as the same object while it lasts.
+
+        Args:
+            is_linked: False until a peer answers.
+            omits_straggler: True if the only peer that the node is behind is no longer awaited.
+        """
         completeness, has_peers = self._node.catch_up.completeness, bool(self._node.peers())
-        is_behind = has_peers and (not is_linked or self._was_behind)
+        is_behind = has_peers and (not is_linked or (self._was_behind and not omits_straggler))
         facts = (has_peers, is_behind, bool(completeness.transfers), completeness.is_new)
         may_lag = bool(self._node.catch_up.expected())
         if self._state is None or self._state[0] != (*facts, may_lag):

@@ -24,6 +24,9 @@ from roamcast.mss_station.system.metrics import Metrics
 
 CONNECT_TIMEOUT: Final = PROBE
 """The time after a start at which peers that neither answer nor refuse count as unreachable, if none has answered."""
+REFUSALS_WAIT: Final = 5 * SECOND
+DELETIONS_WAIT: Final = 30 * SECOND
+"""The times after which refusals, and then also deletions, go on without a `CatchUp.straggler`, as if it were down."""
 PAUSE: Final = 2 * SECOND
 """The time without the timer of every second after which this station itself has paused, for example in a commit."""
 
@@ -138,24 +141,34 @@ class CatchUpMonitor:
     def _update_core(self) -> None:
         """Pass the core the state that belongs to the registry, which now has the entries of this tick."""
         engine, replicator, core = self._engine, self._replicator, self._engine.core
-        state = replicator.state(is_linked=engine.is_linked)
+        before, self._behind = self._behind, replicator.catch_up.behind()
+        if any(id not in before for id in self._behind):
+            self.behind_since = engine.clock.now()
+        state = replicator.state(is_linked=engine.is_linked, omits_straggler=bool(self._straggler(REFUSALS_WAIT)))
         if state is not self._registry.catch_up:
             self._registry.catch_up = state
             core.set_catch_up(state)
             self._log_change()
         if self._is_starting and engine.is_linked and not (state.is_new or replicator.catch_up.comparing()):
             self._is_starting = core.copies > 1 and state.has_peers and _Reachability.UP not in self._reach.values()
-        if self._check is not None and state.is_settled and replicator.catch_up.has_fetched(self._check):
+        if self._check is not None and state.is_settled and self._has_all_marks(self._check):
             self._check = None
             core.end_denial_check()
         if core.begin_denial_check():
             self._check = replicator.fetch()
         self._check_refusals()
-        before, self._behind = self._behind, replicator.catch_up.behind()
-        if any(id not in before for id in self._behind):
-            self.behind_since = engine.clock.now()
         if state.is_behind or self._check is not None:
             self._is_steady = False
+
+    def _straggler(self, wait: int) -> str | None:
+        if not self._behind or self._is_starting or self._engine.clock.now() < self.behind_since + wait:
+            return None
+        return self._replicator.catch_up.straggler()
+
+    def _has_all_marks(self, ticket: int) -> bool:
+        catch_up, straggler = self._replicator.catch_up, self._straggler(DELETIONS_WAIT)
+        is_comparing = straggler is not None and not catch_up.peers[straggler].rounds.is_in_step
+        return catch_up.has_fetched(ticket, but=straggler if is_comparing else None)
 
     def _check_refusals(self) -> None:
         catch_up, core = self._replicator.catch_up, self._engine.core

@@ -11,7 +11,16 @@ import pytest
 
 from roamcast.mh_agent import Agent, generate_keys
 from tests.integration.station.catch_up_checks import events_before_the_end
-from tests.integration.station.trios import CHANCE_S, PATIENT, Trio, members, sign_up, steady_sign_ups
+from tests.integration.station.trios import (
+    CHANCE_S,
+    PATIENT,
+    Trio,
+    members,
+    next_change,
+    sign_up,
+    steady_sign_ups,
+    subscribe,
+)
 from tests.support.machine_faults import count_slow_syncs, narrow_links, slow_disk
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -87,6 +96,28 @@ def test_a_station_that_pauses_after_its_inquiry_does_not_replace_a_host_from_th
         assert late.result().host == confirmed.host
         with Agent(confirmed.credential, state=tmp_path / "ann.state", secret_key=keys.secret) as phone:
             assert events_before_the_end(backend, phone) == ["welcome"]
+
+
+@pytest.mark.parametrize("is_revoking", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_messages_pass_while_a_slow_peer_is_catching_up(tmp_path, is_revoking):
+    with Trio(tmp_path) as group:
+        s1, _, s3 = group.stations
+        s1.admin.groups.add("room", ["ada"])
+        backend, ada = group.agent("backend", "s1"), group.agent("ada", "s1")
+        subscribe(ada, "room")
+        group.begin_bulk_change(s1, 3_000).result()
+        group.sync()
+        s3.stop()
+        s1.admin.groups.add("missed", [f"name-{number}" for number in range(1_000)])
+        narrow_links(group, s3, round_trip_s=0.3, bits_per_s=16_000)
+        s3.spawn()
+        until(lambda: s1.status()["catch_up"]["behind"], "the comparison begins")
+        assert backend.send("nobody", "refused").wait(TIMEOUT_S) == "refused"
+        if is_revoking:
+            s1.admin.groups.drop("room", ["ada"])
+            assert next_change(ada) == ("room", "ended")
+        assert events_before_the_end(backend, ada) == []
+        assert s1.status()["catch_up"]["behind"]
 
 
 @pytest.mark.long

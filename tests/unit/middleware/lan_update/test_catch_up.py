@@ -64,6 +64,22 @@ def test_a_peer_that_crashes_before_it_has_anything_to_give_leaves_the_others_co
     assert not any(behind(lan, name) or lan.images[name].incomplete for name in "ab")
 
 
+@pytest.mark.parametrize(("case", "straggler"), [("lacks", "c"), ("has more", None), ("is needed", None)])
+def test_a_returning_peer_can_be_left_out_only_if_it_has_shown_nothing_and_another_answers(make_lan, case, straggler):
+    lan = missed(make_lan, *("ab" if case == "has more" else "c"), writer="c" if case == "has more" else "a")
+    lan.stop(*lan.up)
+    lan.restart("a", "b")
+    lan.run(lan.settings.silent_after)
+    catch_up = lan.up["a"].catch_up
+    lan.start("c")
+    lan.act("a", lambda node: catch_up.linked("c"))
+    step_until(lan, lambda: count(lan, "a") and catch_up.report_of("c"))
+    if case == "is needed":
+        lan.act("a", lambda node: catch_up.unreachable("b"))
+    assert behind(lan, "a") == ["c"]
+    assert catch_up.straggler() == straggler
+
+
 def test_a_complete_peer_stands_in_for_the_source(make_lan):
     lan = missed(make_lan, "c")
     cut_short(lan)

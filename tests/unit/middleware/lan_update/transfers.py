@@ -22,11 +22,11 @@ def step_until(lan, condition):
         lan.deliver_packet(*lan.wire.pop(0)[1])
 
 
-def missed(make_lan, *absent, **settings):
+def missed(make_lan, *absent, writer="a", **settings):
     """Return nodes a, b and c, of which the `absent` ones are down and lack `KEYS`. No queue remembers those."""
     lan = make_lan("a", "b", "c", entries_max=5, **settings)
     lan.stop(*absent)
-    write_all(lan, "a")
+    write_all(lan, writer)
     lan.deliver()
     lan.restart(*lan.up)
     lan.run(lan.settings.silent_after)
