@@ -269,6 +269,10 @@ class CatchUp:
         sources = frozenset() if progress is None else _provisional_sources(progress)
         if peer is not None:
             peer.is_upgraded = packet.step is not None
+            # A peer that sends no report does not know this node. It starts its lists anew after every failed packet,
+            # so they may never reach this node's membership entry.
+            if progress is None and packet.described and (own := self._replica.members.get(self._replica.own)):
+                self._sessions.enqueue(peer.session, own.key)
         if peer is not None and progress is not None:
             self._receive_report(id, peer, progress, has_stored=bool(stored))
             peer.is_drained = peer.batch is None and not progress.queued

@@ -29,6 +29,12 @@ def test_guarantees_hold_in_every_story(story: str) -> None:
         assert result.counts["updates"] > 0
 
 
+@pytest.mark.parametrize("number", [770203, 770456])
+def test_a_joining_node_becomes_known_although_half_of_the_packets_fail(number: int) -> None:
+    result = run_lan(number)
+    assert (result.rule, result.witness) == ("", [])
+
+
 def test_guarantees_hold_under_random_seeds(seed: int) -> None:
     for run_seed in range(seed, seed + 5):
         result = run_lan(run_seed)
