@@ -104,4 +104,4 @@ class SkewCheck:
         limit = self._station.settings.live_skew // MS
         side = "behind" if off > 0 else "ahead of"
         text = f"the clock of this station is {abs(off) // MS} ms {side} those of the others"
-        return "clock", f"{text}; live messages allow at most {limit} ms, and other messages are unaffected"
+        return "clock", f"{text}; live messages allow at most {limit} ms"

@@ -80,6 +80,11 @@ class AdminSession:
         """After the session, whether its changes lack the second copy that the group keeps."""
         return bool(self.warnings)
 
+    @property
+    def has_only_joined(self) -> bool:
+        """After a request, whether the station has never run since it joined."""
+        return self._stopped is not None and self._stopped.has_only_joined
+
     def request(self, request: Json, offline: Callable[[], Json] | None = None) -> Json:
         """Make one change and return the answer. If that is a refusal, raise it; nothing has changed then.
 

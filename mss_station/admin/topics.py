@@ -31,6 +31,10 @@ from roamcast.mss_station.system.control import Json, NotRunning, ask
 
 Permission = Literal["send", "receive"]
 DEFAULT_KEY: Final = setting_key("topic-default")
+DRAFT: Final = (
+    "this station has not run since it joined, so it knows neither the group's topics nor its topic-default. The "
+    "change takes effect after the first start, unless the group already has this topic"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,8 @@ class Topics:
         unknown = {key: found for key, names in sorted(lists.items()) if (found := unknown_names(path, names))}
         similar = case_warnings("topic", name, answer.get("similar", ()))
         warnings = (*similar, *_overlap_warnings(name, answer.get("overlapping", ())), *station.warnings)
+        if station.has_only_joined:
+            warnings += (DRAFT,)
         return Change(tuple(versions), writes, unknown, warnings, station.single_copy)
 
 

@@ -67,6 +67,11 @@ class StoppedStation:
         return answer
 
     @property
+    def has_only_joined(self) -> bool:
+        """Whether the station has never run since it joined, so that its topics are drafts."""
+        return self._opened.has_only_joined
+
+    @property
     def wants_second_copy(self) -> bool:
         """Whether the group keeps two copies, and this station has a peer."""
         registry = self._opened.registry

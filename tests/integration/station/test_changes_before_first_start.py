@@ -32,7 +32,7 @@ def test_new_topics_and_members_spread_and_existing_topics_stay_as_they_are(tmp_
         s2 = group.join(s1)
         assert s2.has_joined(TIMEOUT_S)
         for topic in ("old-open", "old-closed", "again", "new"):
-            s2.admin.topics.add(topic, receive=["ada"])
+            assert "unless the group already has" in s2.admin.topics.add(topic, receive=["ada"]).warnings[-1]
             s2.admin.topics.grant(topic, "receive", ["@team"])
         s2.admin.groups.add("staff", ["ada"])
         s2.admin.groups.set("team", ["bob"])
