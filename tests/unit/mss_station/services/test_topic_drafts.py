@@ -14,11 +14,17 @@ from tests.unit.mss_station.cli.stopped_station import Operator
 from tests.unit.mss_station.config.replicating_stations import Station, record
 
 
+def change(operator, command):
+    code, _, warnings = operator.run(command)
+    assert code == 0, warnings
+    assert "unless the group already has this topic" in warnings
+
+
 @pytest.fixture
 def joined(tmp_path, capsys):
     operator = Operator(tmp_path / "s1", capsys)
     operator.put(PutEntry(record("s2")), PutIncomplete(frozenset({"s1"})))
-    operator.output("topics add news --receive ann")
+    change(operator, "topics add news --receive ann")
     return operator
 
 
@@ -29,8 +35,8 @@ def drafts_after_a_start(operator):
 
 
 def test_no_entry_of_a_topic_remains_that_could_reach_a_peer(joined):
-    joined.output("topics add dropped")
-    joined.output("topics remove dropped")
+    change(joined, "topics add dropped")
+    change(joined, "topics remove dropped")
     written = joined.held()
     assert drafts_after_a_start(joined) == written
     with open_store(joined.path, read_station(joined.path)) as opened:
@@ -40,7 +46,7 @@ def test_no_entry_of_a_topic_remains_that_could_reach_a_peer(joined):
 
 def test_the_drafts_of_a_failed_start_stay(joined):
     drafts_after_a_start(joined)
-    joined.output("topics add later")
+    change(joined, "topics add later")
     assert list(drafts_after_a_start(joined)) == ["topics/later", "topics/news", "topics/news/receive"]
 
 
