@@ -78,8 +78,6 @@ class CatchUpChecker:
                     self._pasts[entry.key, entry.version] = past
         if is_complete and not (self._stores.rolled_back or self._has_removal):
             for entry in self._unchecked.pop(number, ()):
-                if self._stores.has(number).get(entry.key, entry).version > entry.version:
-                    continue  # it was replaced before the store was complete, and its successor is checked instead
                 self._require(number, self._pasts[entry.key, entry.version], f"is complete with {entry.key}")
 
     def check(self, node: LanDriver) -> None:
