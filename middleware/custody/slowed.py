@@ -217,8 +217,12 @@ class SlowedSenders:
             self._accept(session, queue.leave, False)
 
     def _schedule(self, queue: _Queue, due: int) -> None:
-        is_held = queue.setting == HOLD or queue.awaits_check
-        interval = HELD_INTERVAL if is_held else 0 if queue.setting == CHECK and queue.messages else INTERVAL
+        if queue.setting == HOLD or queue.awaits_check:
+            interval = HELD_INTERVAL
+        elif queue.setting == CHECK and queue.messages:
+            interval = 0  # its check is over, and only the tick's budget has stopped it
+        else:
+            interval = INTERVAL
         self._set_turn(queue, max(self.station.now + interval, min(due, queue.answered_at + KEEPALIVE)))
 
     def _set_turn(self, queue: _Queue, due: int) -> None:

@@ -1,4 +1,4 @@
-"""What a node knows about one peer: how far they have caught up with each other, and whether it responds."""
+"""A node's knowledge of one peer: how far they have caught up with each other, and whether it responds."""
 
 from __future__ import annotations
 

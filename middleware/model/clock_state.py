@@ -9,7 +9,7 @@ COMPARING_CLOCKS: Final = "this station is comparing its clock with those of its
 
 
 class ClockState(NamedTuple):
-    """How far a station may rely on its system clock."""
+    """The verdict on a station's system clock."""
 
     is_in_doubt: bool = False
     """Whether the time is unknown until the peers have answered, as after a start or a step of the clock."""

@@ -16,7 +16,7 @@ from roamcast.middleware.peer_link.core import SKEW_MAX
 WITNESSES_MIN = 2
 """The number of peers that must agree against a clock."""
 HYSTERESIS = 10 * SECOND
-"""How far within `SKEW_MAX` a wrong clock must return, so that one at the limit does not alternate."""
+"""The margin within `SKEW_MAX` that a wrong clock must reach, so that one at the limit does not alternate."""
 SAMPLE_LIFETIME = 15 * SECOND
 """The silence after which a peer's clock no longer counts. A power loss closes no connection."""
 LINK_TIMEOUT = 5 * SECOND

@@ -177,7 +177,7 @@ class StationCore:
         self.admission.begin_tick()
         if clock is not station.clock:
             self._set_clock(clock, has_jumped)
-        if clock.is_wrong or clock.is_in_doubt:
+        if not clock.allows_expiry:
             station.clock_jumped_at = now
 
     def _set_clock(self, clock: ClockState, has_jumped: bool) -> None:

@@ -573,7 +573,7 @@ class Engine:
         """Perform the effects of a durable tick. Return False if a payload could not be read back from the store."""
         for participant in tick.participants:
             participant.committed(self.peers)
-        wall = 0 if self._clock_state.is_in_doubt or self._clock_state.is_wrong else self._wall
+        wall = self._wall if self._clock_state.allows_expiry else 0
         try:
             self._dispatcher.perform(tick.effects, bool(tick.writes), self._opened_at, wall)
         except StoreNotCommitted as error:  # hosts and peers ask again for the frames that were not sent

@@ -26,7 +26,7 @@ Then = Callable[[list[str]], None]
 
 
 class Question(Protocol):
-    """What a check asks the peers."""
+    """The request that a check makes of the peers."""
 
     def is_asked(self) -> bool:
         """Return False before the first call of `ask`, and again after a rollback."""

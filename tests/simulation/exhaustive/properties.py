@@ -1,4 +1,4 @@
-"""What must hold in each state. Every function returns a description of the fault, or None."""
+"""The invariants of each state. Every function returns a description of the fault, or None."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ class Plan(NamedTuple):
 
 
 class View(NamedTuple):
-    """What the search sees of a station. Only `confirmed` outlasts the process, because a client knows it."""
+    """The search's view of a station. Only `confirmed` outlasts the process, because a client knows it."""
 
     confirmed: Version | None
     is_up: bool = False

@@ -1,4 +1,4 @@
-"""What a station's core does with the verdict on its clock."""
+"""The reactions of a station's core to the verdict on its clock."""
 
 from __future__ import annotations
 
