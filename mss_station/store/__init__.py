@@ -38,6 +38,7 @@ from roamcast.mss_station.store.store import (
     read_mentions,
     read_past,
     read_tail,
+    verify_store,
 )
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite
 
@@ -65,4 +66,5 @@ __all__ = [
     "read_mentions",
     "read_past",
     "read_tail",
+    "verify_store",
 ]

@@ -488,6 +488,11 @@ def read_found(directory: Path) -> list[PutFound]:
     return _read_only(directory, load_found)
 
 
+def verify_store(directory: Path) -> None:
+    """Check the whole store, including the backlog. Raises as `read_lan`."""
+    _read_only(directory, lambda connection: opening.check_all_pages(connection, directory / STORE_NAME))
+
+
 def _read_only(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
     path = directory / STORE_NAME
 
