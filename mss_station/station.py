@@ -62,6 +62,7 @@ from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.peer_checks import PeerChecks
+from roamcast.mss_station.services.peer_list import PeerList
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.restatements import RestatementWriter
 from roamcast.mss_station.services.sponsor import Sponsor
@@ -71,6 +72,7 @@ from roamcast.mss_station.services.topic_drafts import TopicDrafts, set_drafts_a
 from roamcast.mss_station.services.unknown_keys import UnknownKeys
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
+from roamcast.mss_station.setup import damage, join_files
 from roamcast.mss_station.store import STORE_NAME, Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
@@ -205,7 +207,10 @@ class Station:
         datadir.check_not_rolled_back(self._path)
         with ExitStack() as stack:
             stack.callback(self._mailbox.close, "this station has stopped")
+            join_files.check_not_half_replaced(self._path, self._local.config.info)
+            stack.enter_context(damage.remembering(self._path, self._local.config.info))
             engine = self._engine = self._assemble(stack)
+            damage.unmark(self._path)
             self._mailbox.open(engine.loop.wake)
             self.ready.set()
             if self._stopping:
@@ -516,6 +521,7 @@ class Station:
             metrics=metrics,
             sets_log_level=self._log_level,
         )
+        PeerList(path=self._path, registry=registry, engine=engine)
         Eraser(registry=registry, engine=engine, store=state.store)
         Forgetter(slot=own.slot, registry=registry, engine=engine, metrics=metrics)
 

@@ -5,20 +5,21 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Final
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
+from roamcast.mss_station.cli.output import counted
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.setup.backup import write_backup
 from roamcast.mss_station.setup.recovery import Recovery, recover
 from roamcast.mss_station.setup.restore import unpack
+from roamcast.mss_station.setup.salvage import LostMail
 from roamcast.mss_station.store import read_incomplete
 from roamcast.mss_station.system.clock import Clock
-from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.transport.plain_text import printable
 from roamcast.transport.wire.invitation import parse
 
@@ -34,7 +35,7 @@ INCOMPLETE_COPY: Final = (
 )
 
 NOT_MARKED: Final = """\
-Nothing shows that {dir} is an old copy. After a crash or a power loss, `mss-station run` suffices.
+Nothing shows that {dir} is damaged or an old copy. After a crash or a power loss, `mss-station run` suffices.
 Replace the station for good? [y/N]"""
 
 
@@ -74,11 +75,18 @@ def add_parsers(commands: Commands) -> None:
         "recover",
         recover_directory,
         SUMMARIES["recover"],
-        NEW_STATION,
+        f"{NEW_STATION}\n\nA damaged or missing store is rebuilt from the peers, all of which must answer first. The "
+        "old store is kept, and its delivery log is included in later uploads. A lone station needs `restore` instead.",
         example="/var/lib/s1",
         directory="Directory of the stopped station.",
     )
     _add_choices(parser)
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="Replace a damaged store although some peers do not answer or are still being rebuilt. Messages that "
+        "only this station and those peers hold can be lost.",
+    )
 
 
 def _add_choices(parser: argparse.ArgumentParser) -> None:
@@ -122,18 +130,22 @@ def restore(options: argparse.Namespace) -> str:
 
 
 def recover_directory(options: argparse.Namespace) -> str:
-    """Make a new station of an old copy of a directory."""
+    """Make a new station of a damaged directory, or of an old copy of one."""
     check_station_directory(options.dir)
-    choices = _choices(options)
-    is_interactive = sys.stdin.isatty() and sys.stderr.isatty() and not options.json
-    if is_interactive and rollback_reason(options.dir) is None:
+    try:
+        return _recover(options, replace(_choices(options), force=options.force))
+    except DirectoryInUse as error:
+        raise DirectoryInUse(
+            f"{error}, but only if it runs on an old copy or a damaged store. Otherwise it needs no recovery"
+        ) from error
+
+
+def _confirm(options: argparse.Namespace) -> None:
+    """Ask an operator at a terminal whether to replace a station that seems healthy. Raises UsageError if not."""
+    if sys.stdin.isatty() and sys.stderr.isatty() and not options.json:
         print(printable(NOT_MARKED.format(dir=options.dir)), end=" ", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() not in ("y", "yes"):
             raise UsageError(f"nothing was changed; to start the station, run: mss-station run {options.dir}")
-    try:
-        return _recover(options, choices)
-    except DirectoryInUse as error:
-        raise DirectoryInUse(f"{error}, but only if it runs on an old copy. Otherwise it needs no recovery") from error
 
 
 def _choices(options: argparse.Namespace) -> Recovery:
@@ -144,12 +156,15 @@ def _choices(options: argparse.Namespace) -> Recovery:
 
 
 def _recover(options: argparse.Namespace, choices: Recovery) -> str:
-    result = recover(options.dir, choices, Clock().wall(), _progress)
-    station = result.station
+    result = recover(options.dir, choices, Clock().wall(), _progress, lambda: _confirm(options))
+    station, remains = result.station, result.remains
     if result.alone and read_incomplete(options.dir):
         warn([INCOMPLETE_COPY])
     if options.json:
-        return json.dumps({"group": station.group, "station": station.id, "slot": station.slot, "alone": result.alone})
+        report = {"group": station.group, "station": station.id, "slot": station.slot, "alone": result.alone}
+        if remains is not None:
+            report |= {"old_store": str(remains.folder), "lost_mail": remains.mail and asdict(remains.mail)}
+        return json.dumps(report)
     if result.alone:
         source = (
             "It continues alone from the old state, and tells every host that it may have missed messages.\n"
@@ -159,10 +174,27 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
         )
     else:
         source = "It fetches the current state from its peers."
+    if remains is not None:
+        source += (
+            f"\nThe old station's files are in {remains.folder}. Keep them until its delivery log has been uploaded.\n"
+            f"{_describe_mail(remains.mail)}"
+        )
     return (
         f"station {station.id} replaces the old one in group {station.group}, in slot {station.slot}\n{source}\n"
         f"Start it with: mss-station run {options.dir}"
     )
+
+
+def _describe_mail(mail: LostMail | None) -> str:
+    if mail is None:
+        return "Any station mail that was unread or not yet sent is lost; it cannot be listed from the old store."
+    kinds = (("Unread station mail from {} is lost", mail.unread), ("Station mail to {} may be lost", mail.unconfirmed))
+    lines = [
+        f"{text.format(id)}: {counted(len(numbers), 'message')}, numbered from {numbers[0]} to {numbers[-1]}."
+        for text, by_station in kinds
+        for id, numbers in by_station.items()
+    ]
+    return "\n".join(lines) or "The old store held no station mail."
 
 
 def _progress(text: str) -> None:

@@ -16,6 +16,7 @@ from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.stored import read_group
+from roamcast.mss_station.log.former import former_logs
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.listing import describe, format_listing, list_events
 from roamcast.mss_station.log.public_keys import keys_json_text
@@ -48,7 +49,8 @@ def add_parsers(commands: Commands) -> None:
         upload_segments,
         "Copy closed segments and the public keys to a destination for the audit.",
         "Segments that are already there are skipped, so an interrupted upload resumes. Each copy is read back and "
-        "compared. The open segment is copied by a later upload, once it is closed.",
+        "compared. The open segment is copied by a later upload, once it is closed. The logs of stations that this "
+        "one has replaced in DIR are copied too; with --json, their segments have the key `station`.",
         example="/var/lib/s1 s3://bucket/logs",
     )
     parser.add_argument("dest", metavar="DEST", help="Destination: a directory, or a URL that fsspec supports.")
@@ -98,7 +100,7 @@ def verify(options: argparse.Namespace) -> Result:
 
 def _own_keys(info: StationInfo, registry: ConfigRegistry) -> list[bytes]:
     """Return every public key that the station has signed with."""
-    record = registry.own_record()
+    record = registry.record(info.id)
     return [bytes.fromhex(key) for key in (record.signing if record is not None else (info.signing_key,))]
 
 
@@ -114,11 +116,16 @@ def _required_end(path: Path) -> tuple[int, int]:
 def upload_segments(options: argparse.Namespace) -> str:
     """Copy the closed segments that the destination lacks."""
     config, registry = read_group(options.dir)
-    keys = keys_json_text(options.dir, config.info, registry, Clock().wall())
-    repair_keys = _own_keys(config.info, registry) if options.repair else None
-    segments = list(upload(options.dir, config.info, options.dest, keys, _show_progress, repair_keys=repair_keys))
+    wall = Clock().wall()
+    segments, rows = [], []
+    for folder, writer in [(options.dir, config.info), *former_logs(options.dir, config.info, registry, wall)]:
+        keys = keys_json_text(options.dir, writer, registry, wall)
+        repair_keys = _own_keys(writer, registry) if options.repair else None
+        for segment in upload(folder, writer, options.dest, keys, _show_progress, repair_keys=repair_keys):
+            segments.append(segment)
+            rows.append(asdict(segment) | ({} if folder == options.dir else {"station": writer.id}))
     if options.json:
-        return json.dumps([asdict(segment) for segment in segments], indent=1)
+        return json.dumps(rows, indent=1)
     copied = [segment.bytes for segment in segments if segment.state == COPIED]
     not_closed = sum(segment.state == NOT_CLOSED for segment in segments)
     repaired = sum(segment.state == REPAIRED for segment in segments)

@@ -45,7 +45,7 @@ HEADINGS: Final = {
     "repair": {
         "backup": "Write a backup of a station to one file.",
         "restore": "Replace a lost or damaged station from a file that `backup` wrote.",
-        "recover": "Replace a station without a backup file, from a directory that was rolled back or partly restored.",
+        "recover": "Replace a station whose store is damaged, missing, rolled back or partly restored.",
         "compact": "Rebuild a stopped station's store without any trace of deleted data.",
     },
 }

@@ -19,7 +19,7 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ProblemKind, Reason, ask_health
 from roamcast.mss_station.requests.answers import ask_status
 from roamcast.mss_station.system.control import ControlError, TooManyClients
-from roamcast.mss_station.system.markers import STATION_FILE, how_to_start
+from roamcast.mss_station.system.markers import STATION_FILE, damage_advice, how_to_start
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
 
@@ -90,6 +90,8 @@ def show_status(options: argparse.Namespace) -> str | Result:
     summary = options.summary or not (options.json or options.all_hosts)
     check_station_directory(options.dir)
     status = ask_status(options.dir, summary=summary, host=options.host)
+    if options.json and status is None and (advice := damage_advice(options.dir)) is not None:
+        return Result(json.dumps({"running": False, "damage": advice}), ExitCode.FAILED)
     if options.json:
         return STOPPED_JSON if status is None else json.dumps({"running": True, **status}, indent=1)
     if status is None:

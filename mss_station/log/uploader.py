@@ -15,6 +15,7 @@ from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.log.files import segments
+from roamcast.mss_station.log.former import former_logs
 from roamcast.mss_station.log.public_keys import keys_json_text
 from roamcast.mss_station.log.upload import NOT_CLOSED, upload
 from roamcast.mss_station.system.clock import Clock
@@ -128,12 +129,14 @@ class Uploader:
 
     def _upload(self) -> None:
         config, registry = read_group(self._path)
-        keys = keys_json_text(self._path, config.info, registry, self._clock.wall())
-        for result in upload(self._path, config.info, self._settings.destination, keys, self._note_progress):
-            if result.state != NOT_CLOSED:
-                self._uploaded = self._uploaded | {result.seq}
-            if self._stopping:
-                return
+        wall = self._clock.wall()
+        for folder, writer in [(self._path, config.info), *former_logs(self._path, config.info, registry, wall)]:
+            keys = keys_json_text(self._path, writer, registry, wall)
+            for result in upload(folder, writer, self._settings.destination, keys, self._note_progress):
+                if folder == self._path and result.state != NOT_CLOSED:
+                    self._uploaded = self._uploaded | {result.seq}
+                if self._stopping:
+                    return
         self._last = self._clock.wall()
 
     def _note_progress(self, _text: str) -> None:

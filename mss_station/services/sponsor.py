@@ -29,6 +29,8 @@ from roamcast.transport.wire.invitation import Token
 
 ADVISE_AFTER: Final = 10 * SECOND
 """A member that is not linked may only be starting, so a join names the remedy for a lost one after this time."""
+TRIAL_GENERATION: Final = 0
+"""An invalid generation, with which `recover` asks whether a replacement would be safe, without causing one."""
 
 
 class Sponsor:
@@ -141,6 +143,8 @@ class Sponsor:
         if engine.is_reachable(old.slot):
             text = f"{old.id} is still running; stop it, or try again in some seconds if it has only just failed"
             return JoinRefused("running", text, False)
+        if request.join.generation == TRIAL_GENERATION and (reason := self._why_incomplete()) is not None:
+            return JoinRefused("incomplete", f"{self._id} {reason}", False)
         lost = replace(old, state=schema.LOST, heir=None)
         others = [record for record in self._registry.members() if record != old]
         unfit = self._unable() or self._too_old(request.join) or malformed(request.join)
@@ -155,6 +159,14 @@ class Sponsor:
             return JoinRefused("not-now", f"{self._id}: {error}", True)
         engine.after_commit(lambda committed: self._handle_again(request) if committed else None)
         return None
+
+    def _why_incomplete(self) -> str | None:
+        """Return why this station may lack something of which a damaged peer has the last copy, or None."""
+        view = self._engine.core.view
+        if self._registry.catch_up.is_new:
+            return "has not caught up since it joined"
+        pending = [each.id for each in self._registry.ended() if each.slot in view.counted]
+        return f"has not finished collecting the messages of {', '.join(pending)}" if pending else None
 
     def _handle_again(self, request: JoinRequest) -> None:
         """Continue with a request after a commit, when the registry shows the replaced station as lost."""

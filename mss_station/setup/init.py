@@ -11,8 +11,10 @@ from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import PutView, Write
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.known_peers import contacts_of, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import BACKEND, Profile
+from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_schema import group_key, names_value
@@ -73,6 +75,7 @@ def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry,
         Store.create(path, _identity(info))
     view = View(members=tuple(sorted((sponsor_slot, info.slot))), serving=False, sponsor=sponsor_slot)
     _put(path, info, [*entry_writes(entries, wall), PutView(view), PutIncomplete(frozenset({info.id}))])
+    write_peers(path, contacts_of(ConfigRegistry(info, {entry.key: entry for entry in entries})))
 
 
 def _identity(info: StationInfo) -> StationIdentity:

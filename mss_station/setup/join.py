@@ -12,7 +12,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -22,6 +22,7 @@ import zmq
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
@@ -40,7 +41,8 @@ from roamcast.mss_station.setup.join_files import (
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import STATION_FILE, StationConfig, StationInfo
 from roamcast.transport.errors import DecodeError, KeyFileError
-from roamcast.transport.identity.endpoints import BadEndpoint, normalise
+from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.identity.endpoints import BadEndpoint, advertised, normalise
 from roamcast.transport.plain_text import printable
 from roamcast.transport.sockets.address_cycle import AddressCycle
 from roamcast.transport.sockets.context import new_context
@@ -52,6 +54,7 @@ from roamcast.transport.wire.join import decode_join_answer, encode_join
 REPEAT_S: Final = 3.0
 LOOKUP_POLL_S: Final = 0.05
 TIMEOUT_S: Final = 600.0
+OWN_TOKEN_VALID_S: Final = 3_600
 RESUME_HINT: Final = "run the same command with the same token to resume"
 RETRY_HINT: Final = "; the keys in this directory are kept: correct the problem and run the command again"
 KEYS_REFUSED: Final = ("generation", "key")
@@ -68,7 +71,16 @@ class JoinError(Error):
         super().__init__(printable(text))  # it may quote the token or the sponsor
 
 
-class IdTaken(JoinError):
+class SponsorRefused(JoinError):
+    """The sponsor has refused the request. `code` and `reason` are those of its answer."""
+
+    def __init__(self, sponsor: str, code: str, reason: str) -> None:
+        super().__init__(f"{sponsor} refuses: {reason}{'' if code in KEYS_REFUSED else RETRY_HINT}")
+        self.code = code
+        self.reason = reason
+
+
+class IdTaken(SponsorRefused):
     """A current or former station of the group has the joining station's id."""
 
 
@@ -111,6 +123,7 @@ def join(
     progress: Callable[[str], object],
     timeout_s: float = TIMEOUT_S,
     reach_s: float = math.inf,
+    is_locked: bool = False,
 ) -> StationConfig:
     """Turn `directory` into a station that is a member of the token's group.
 
@@ -123,6 +136,7 @@ def join(
         progress: Shows the operator a line of progress.
         timeout_s: Seconds after which to give up. The join can be resumed later.
         reach_s: Seconds after which to give up if the sponsor has not been reached.
+        is_locked: Whether the caller holds the directory's lock.
 
     Raises:
         KeyFileError: The token, the id, an address or the directory cannot be used.
@@ -142,7 +156,7 @@ def join(
             f"{directory} has no {STATION_FILE}, so there is no station to rejoin; join without --rejoin, with a new "
             "--id and with --hosts and --stations, which may be the lost station's addresses"
         )
-    with DirectoryLock(directory):
+    with nullcontext() if is_locked else DirectoryLock(directory):
         finished = finish(directory)
         if finished is not None:
             return finished
@@ -160,6 +174,25 @@ def join(
             )
         except KeyboardInterrupt:
             raise JoinError(f"interrupted; {RESUME_HINT}") from None
+
+
+def own_token(keys: CurveKeys, peer: StationInfo, wall: int) -> Token:
+    """Return a token with a station's own link `keys`. A peer accepts it as a request to replace that station."""
+    return Token(
+        group=peer.group,
+        sponsor=peer.id,
+        slot=peer.slot,
+        endpoint=advertised(peer.stations),
+        key=peer.key,
+        signing_key=peer.signing_key,
+        keys=keys,
+        expires_s=wall // SECOND + OWN_TOKEN_VALID_S,
+    )
+
+
+def ask_sponsor(token: Token, joiner: PendingStation, timeout_s: float) -> Joined:
+    """Return the sponsor's first answer to `joiner`, without touching any file. Raises JoinError if it is negative."""
+    return _JoinClient(token, joiner, lambda _: None, waits=False).ask(time.monotonic(), timeout_s, timeout_s)
 
 
 def _ask(
@@ -260,8 +293,12 @@ def _verified_entries(token: Token, joined: Joined) -> tuple[Entry, ...]:
 class _JoinClient:
     """The exchange with the sponsor, over as many connections as it takes."""
 
-    def __init__(self, token: Token, joiner: PendingStation, progress: Callable[[str], object]) -> None:
+    def __init__(
+        self, token: Token, joiner: PendingStation, progress: Callable[[str], object], *, waits: bool = True
+    ) -> None:
         self._token = token
+        self._waits = waits
+        """Whether to keep asking after a temporary refusal."""
         self._join = encode_join(
             Join(
                 version=LINK_VERSION,
@@ -384,12 +421,10 @@ class _JoinClient:
             match frame:
                 case Joined():
                     return frame
-                case JoinRefused(_, text, True):
+                case JoinRefused(_, text, True) if self._waits:
                     self._report_progress(text)
                 case JoinRefused(code, text):
-                    kept = "" if code in KEYS_REFUSED else RETRY_HINT
-                    kind = IdTaken if code == "id" else JoinError
-                    raise kind(f"{self._token.sponsor} refuses: {text}{kept}")
+                    raise (IdTaken if code == "id" else SponsorRefused)(self._token.sponsor, code, text)
 
     def _report_progress(self, text: str) -> None:
         if text != self._last_progress:

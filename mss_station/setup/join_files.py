@@ -28,7 +28,9 @@ from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import NEXT_FILE, keep_host_keys, read_host_keys
+from roamcast.mss_station.errors import StoreUnusable
 from roamcast.mss_station.log.files import FOLDER
+from roamcast.mss_station.log.former import SET_ASIDE
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import (
     CURVE_FILE,
@@ -46,7 +48,7 @@ from roamcast.mss_station.system.files import (
     write_new,
     write_station,
 )
-from roamcast.mss_station.system.markers import ROLLBACK_MARKER
+from roamcast.mss_station.system.markers import DAMAGE_MARKER, JOINING_FILE, ROLLBACK_MARKER, command_for
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import read_keys
@@ -54,12 +56,10 @@ from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import INT64_MAX
 from roamcast.transport.text_files import decode_text
 
-JOINING_FILE: Final = "joining.toml"
 KEYS_FOLDER: Final = "joining"
 STORE_FILES: Final = (f"{STORE_NAME}-wal", f"{STORE_NAME}-shm", STORE_NAME)
-"""The database is moved last, so its presence at the target shows that the other files have been moved."""
 
-ASIDE_FORMAT: Final = "store.old-%Y%m%dT%H%M%SZ"
+ASIDE_FORMAT: Final = f"{SET_ASIDE}%Y%m%dT%H%M%SZ"
 ASIDE: Final = re.compile(r"store\.old-\d{8}T\d{6}Z")
 OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
 
@@ -96,9 +96,24 @@ def begun_generation(directory: Path) -> int | None:
 
 
 def old_store_folder(directory: Path) -> Path:
-    """Return the folder with the old store: `directory`, unless an unfinished rejoin has moved the store aside."""
+    """Return the folder for the old store: `directory`, unless an unfinished rejoin has begun to move it aside."""
     aside = directory / (_generation(directory, "")[1] if has_begun(directory) else "")
-    return aside if (aside / STORE_NAME).exists() else directory
+    return aside if aside.exists() else directory
+
+
+def gather_old_store(directory: Path) -> Path:
+    """Return `old_store_folder`, after completing an interrupted move into it. Raises KeyFileError."""
+    if (folder := old_store_folder(directory)) != directory:
+        _set_aside(directory, folder)
+    return folder
+
+
+def check_not_half_replaced(directory: Path, own: StationInfo) -> None:
+    """Raise StoreUnusable if a rejoin has begun to move the files of the station `own`."""
+    if old_store_folder(directory) != directory and begun_generation(directory) != own.generation:
+        raise StoreUnusable(
+            f"the replacement of {own.id} was interrupted; finish it with: {command_for('recover', directory)}"
+        )
 
 
 def finish(directory: Path) -> StationConfig | None:
@@ -263,11 +278,13 @@ def _generation(directory: Path, aside: str) -> tuple[int, str]:
 
 
 def _set_aside(directory: Path, aside: Path) -> None:
-    """Move the old store, delivery log and rollback marker to `aside`, unless an earlier attempt already has."""
+    """Move the old store, delivery log and markers to `aside`, unless an earlier attempt already has."""
     try:
         aside.mkdir(exist_ok=True)
-        if not (aside / STORE_NAME).exists():
-            for name in (ROLLBACK_MARKER, FOLDER, *STORE_FILES):
+        if (directory / KEYS_FOLDER).exists():  # once the keys have changed, a store here is the new one
+            for name in (ROLLBACK_MARKER, DAMAGE_MARKER, FOLDER, *STORE_FILES):
+                if name in STORE_FILES and (aside / name).exists():  # a reader has created an empty one since
+                    (directory / name).unlink(missing_ok=True)
                 with suppress(FileNotFoundError):
                     os.replace(directory / name, aside / name)
         for folder in (aside, directory):

@@ -1,8 +1,8 @@
-"""Making a new station of a directory whose store is an old copy. See docs/internals/restore.md.
+"""Making a new station of a directory whose store is an old copy or damaged. See docs/internals/restore.md.
 
 The old station may have assigned message ids that the copy lacks, so it never runs again. In a group, the new station
 joins in its place and fetches the current state from a peer. Alone, it continues from the copy. Both ways use the files
-of `join --rejoin`, so they resume after a crash.
+of `join --rejoin`, so they resume after a crash. A damaged store can only be replaced from peers (`repair`).
 """
 
 from __future__ import annotations
@@ -17,32 +17,36 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.membership.restore import restore_writes
-from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import keys, schema
+from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreError, UsageError
-from roamcast.mss_station.setup import init, join_files
-from roamcast.mss_station.setup.join import JoinError, KeyRefused, Rejoin, SponsorSilent, join
+from roamcast.mss_station.log.former import REPLACED
+from roamcast.mss_station.setup import damage, init, join_files, repair
+from roamcast.mss_station.setup.join import (
+    JoinError,
+    KeyRefused,
+    Rejoin,
+    SponsorRefused,
+    SponsorSilent,
+    join,
+    own_token,
+)
+from roamcast.mss_station.setup.roll_call import routed
 from roamcast.mss_station.store import STORE_NAME, PutMailLost, StationIdentity, Store, StoreWrite, read_lan
 from roamcast.mss_station.store.copying import copy_store, reassign_store
-from roamcast.mss_station.system.datadir import DirectoryLock
-from roamcast.mss_station.system.files import CURVE_FILE, StationInfo, read_station
+from roamcast.mss_station.system.files import StationInfo, read_station
+from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import read_keys
-from roamcast.transport.identity.endpoints import advertised
-from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
-from roamcast.transport.wire.invitation import Token
+from roamcast.transport.wire.invitation import parse
 
-REPLACED: Final = "replaced-"
-"""The prefix of the subdirectories for the files that a backup has replaced."""
 SCRATCH: Final = "recovering"
 REACH_S: Final = 10.0
 """The time after which the next peer is tried."""
-TOKEN_VALID_S: Final = 3_600
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,12 +58,14 @@ class Recovery:
         token: An invitation, for a station whose old key the group no longer accepts.
         id: The new station's id, or None to derive it from the old one.
         slot: The new station's slot if it continues alone, or None for the next one.
+        force: Whether to replace a damaged store although some peers cannot stand in for it.
     """
 
     alone: bool = False
     token: str | None = None
     id: str | None = None
     slot: int | None = None
+    force: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +74,8 @@ class Recovered:
 
     station: StationInfo
     alone: bool
+    remains: repair.Remains | None = None
+    """The old store, if it was damaged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,72 +88,98 @@ class _Replaced:
     """The ids of the peers that had not ended."""
 
 
-def recover(directory: Path, choices: Recovery, wall: int, progress: Callable[[str], object]) -> Recovered:
-    """Replace the stopped station in `directory` by a new one, at the time `wall` (UTC microseconds).
-
-    Raises:
-        UsageError, KeyFileError: A choice or the directory cannot be used.
-        JoinError: No peer has admitted the new station.
-        StoreError: The store cannot be used, or the station is running.
-    """
-    with DirectoryLock(directory):
-        keys.recover(directory)
-        if (finished := join_files.finish(directory)) is not None:
-            return Recovered(finished.info, not read_configuration(directory)[2].stations())
-        old = read_station(directory).info
-        peers: list[StationInfo] = []
-        if choices.token is None:
-            registry = ConfigRegistry(old, read_lan(join_files.old_store_folder(directory)).entries)
-            peers = registry.stations()
-            if choices.alone or not peers:
-                return Recovered(_continue_alone(directory, old, registry, choices, wall), alone=True)
-    return Recovered(_return_to_group(directory, old, peers, choices, wall, progress), alone=False)
-
-
-def _return_to_group(
+def recover(
     directory: Path,
-    old: StationInfo,
-    peers: list[StationInfo],
     choices: Recovery,
     wall: int,
     progress: Callable[[str], object],
-) -> StationInfo:
-    """Join in the old station's place: with the operator's token, or else at the first of `peers` that answers."""
+    confirm: Callable[[], None] = lambda: None,
+) -> Recovered:
+    """Replace the stopped station in `directory` by a new one, at the time `wall` (UTC microseconds).
+
+    If nothing shows that the station needs replacing, `confirm` is called first, and may raise.
+
+    Raises:
+        UsageError, KeyFileError: A choice or the directory cannot be used.
+        JoinError: No peer has admitted the new station, or replacing a damaged store is not safe.
+        StoreError: The store is damaged and no peer can replace it, or the station is running.
+    """
+    with repair.lock_for_repair(directory):
+        keys.recover(directory)
+        if (finished := join_files.finish(directory)) is not None:
+            if not read_configuration(directory)[2].stations():
+                return Recovered(finished.info, alone=True)
+            return Recovered(finished.info, False, repair.read_remains(directory, finished.info))
+        old, source = read_station(directory).info, join_files.gather_old_store(directory)
+        if (found := damage.find_damage(source, old)) is not None:
+            return _repair(directory, found, choices, wall, progress)
+        registry = ConfigRegistry(old, read_lan(source).entries)
+        is_marked = damage.is_marked(source)
+        if not is_marked and rollback_reason(source) is None and not join_files.has_begun(directory):
+            is_repeated = not choices.alone and choices.id in (None, old.id)
+            if is_repeated and registry.stations() and (remains := repair.read_remains(directory, old)) is not None:
+                return Recovered(old, False, remains)
+            confirm()
+        if choices.token is None and (choices.alone or not registry.stations()):
+            return Recovered(_continue_alone(directory, old, registry, choices, wall), alone=True)
+        if is_marked:
+            return _repair(directory, None, choices, wall, progress)
+        _check_no_slot(choices)
+        peers = registry.stations() if choices.token is None else []
+        return Recovered(_return_to_group(directory, peers, choices, wall, progress), alone=False)
+
+
+def _check_no_slot(choices: Recovery) -> None:
     if choices.slot is not None:
         raise UsageError("the group assigns the slot; --slot needs --alone")
-    rejoin = partial(
-        join, station=Rejoin(choices.id), fill=partial(init.fill, directory, wall=wall), wall=wall, progress=progress
-    )
-    if choices.token is not None:
-        return rejoin(directory, choices.token).info
+
+
+def _repair(
+    directory: Path, found: StoreError | None, choices: Recovery, wall: int, progress: Callable[[str], object]
+) -> Recovered:
+    """Replace a damaged store from the peers. `found` is None if only the station itself has seen the damage."""
+    if choices.alone:
+        raise repair.needs_backup(directory, "--alone would continue from it", " --alone")
+    _check_no_slot(choices)
+    config = read_station(directory)
+    if join_files.old_store_folder(directory) == directory:
+        token = None if choices.token is None else parse(choices.token)
+        sponsors = repair.choose_sponsors(
+            directory, config, token, force=choices.force, wall=wall, reach_s=REACH_S, progress=progress
+        )
+        repair.give_up(directory, config.info, found, sponsors)
+    else:  # the new station has been admitted already
+        sponsors = read_peers(directory) or []
+    new = _return_to_group(directory, [routed(config, peer) for peer in sponsors], choices, wall, progress)
+    return Recovered(new, False, repair.read_remains(directory, new))
+
+
+def _return_to_group(
+    directory: Path, peers: list[StationInfo], choices: Recovery, wall: int, progress: Callable[[str], object]
+) -> StationInfo:
+    """Join in the old station's place: at the first of `peers` that admits it, or else with the operator's token."""
+    old, fill = read_station(directory), partial(init.fill, directory, wall=wall)
+    rejoin = partial(join, station=Rejoin(choices.id), fill=fill, wall=wall, progress=progress, is_locked=True)
+    refusal = None
     for peer in peers:
         try:
-            return rejoin(directory, _own_token(directory, peer, wall).secret_text(), reach_s=REACH_S).info
+            return rejoin(directory, own_token(old.keys, peer, wall).secret_text(), reach_s=REACH_S).info
         except SponsorSilent as error:
             progress(str(error))
         except KeyRefused:
             progress(f"{peer.id} and this directory do not know each other's keys")
-    raise JoinError(
-        f"no other station of group {old.group} has answered. Start one, then run: mss-station recover {directory}. If "
-        f"keys or stations have changed since the copy was made, declare {old.id} lost at a running station, run "
-        "`mss-station invite` there, and add --token. If all other stations are lost for good, add --alone"
-    )
-
-
-def _own_token(directory: Path, peer: StationInfo, wall: int) -> Token:
-    """Return a token with the old station's link key. A peer accepts it as a request to replace that station."""
-    own_keys = read_keys(read_table(directory / CURVE_FILE, private=True))
-    expires_s = wall // SECOND + TOKEN_VALID_S
-    endpoint = advertised(peer.stations)
-    return Token(
-        group=peer.group,
-        sponsor=peer.id,
-        slot=peer.slot,
-        endpoint=endpoint,
-        key=peer.key,
-        signing_key=peer.signing_key,
-        keys=own_keys,
-        expires_s=expires_s,
+        except SponsorRefused as error:
+            # After an interruption, only the peer that has declared the loss still accepts the old key.
+            if error.code not in ("key", "sponsor"):
+                raise
+            refusal = refusal or error
+    if choices.token is not None:
+        return rejoin(directory, choices.token).info
+    raise refusal or JoinError(
+        f"no other station of group {old.info.group} has answered. Start one, then run: mss-station recover "
+        f"{directory}. If keys or stations have changed since the copy was made, declare {old.info.id} lost at a "
+        "running station, run `mss-station invite` there, and add --token. If all other stations are lost for good, "
+        "add --alone"
     )
 
 
@@ -187,6 +221,9 @@ def _read_replaced(directory: Path) -> _Replaced:
     """Read the folders of the stations that backups have replaced, as far as they are readable."""
     replaced = _Replaced([], [])
     for folder in directory.glob(f"{REPLACED}*"):
+        for peer in read_peers(folder) or ():
+            replaced.members.append((peer.id, peer.slot))
+            replaced.peers.append(peer.id)
         with suppress(KeyFileError, StoreError):
             own = read_station(folder).info
             replaced.members.append((own.id, own.slot))
@@ -208,6 +245,7 @@ def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: Stati
     os.replace(scratch / STORE_NAME, directory / STORE_NAME)
     sync_folder(directory)
     shutil.rmtree(scratch)
+    write_peers(directory, [])
 
 
 def _writes(directory: Path, store: Store, old: StationInfo, new: StationInfo, wall: int) -> list[StoreWrite]:

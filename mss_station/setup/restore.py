@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -12,12 +13,12 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.log.files import FOLDER
+from roamcast.mss_station.log.former import REPLACED
 from roamcast.mss_station.setup.backup import FILES, BackupInfo, extract_backup
 from roamcast.mss_station.setup.join_files import STORE_FILES, old_store_folder
-from roamcast.mss_station.setup.recovery import REPLACED
-from roamcast.mss_station.system.datadir import DirectoryLock
+from roamcast.mss_station.setup.repair import close_old_log, lock_for_repair
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
-from roamcast.mss_station.system.markers import ROLLBACK_MARKER
+from roamcast.mss_station.system.markers import DAMAGE_MARKER, PEERS_FILE, ROLLBACK_MARKER, damage_advice
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 
@@ -42,7 +43,7 @@ def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
     is_new = not directory.exists()
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     staging = directory / STAGING
-    with DirectoryLock(directory):
+    with lock_for_repair(directory):
         if old_store_folder(directory) != directory:
             raise UsageError(f"{directory} has an unfinished restore; finish it with: mss-station recover {directory}")
         shutil.rmtree(staging, ignore_errors=True)
@@ -54,6 +55,9 @@ def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
         except BaseException:
             shutil.rmtree(directory if is_new else staging)
             raise
+        if damage_advice(directory) is not None:
+            with suppress(KeyFileError, OSError):  # the backup may be needed because more than the store is lost
+                close_old_log(directory, read_station(directory).info)
         _set_aside(directory, datetime.fromtimestamp(wall / SECOND, UTC).strftime(f"{REPLACED}%Y%m%dT%H%M%S.%fZ"))
         reason = f"it holds the backup of {info.time}; finish the restore with: mss-station recover {directory}"
         replace_file(directory / ROLLBACK_MARKER, reason + "\n")
@@ -79,9 +83,8 @@ def _check_group(directory: Path, backup: BackupInfo) -> None:
 
 def _set_aside(directory: Path, name: str) -> None:
     """Move the station's files, if there are any, into the subdirectory `name`."""
-    names = [
-        each for each in dict.fromkeys((STATION_FILE, *STORE_FILES, *FILES, FOLDER)) if (directory / each).exists()
-    ]
+    moved = (STATION_FILE, *STORE_FILES, *FILES, FOLDER, PEERS_FILE, DAMAGE_MARKER, ROLLBACK_MARKER)
+    names = [each for each in dict.fromkeys(moved) if (directory / each).exists()]
     if names:
         (directory / name).mkdir(mode=0o700)
         for each in names:

@@ -11,7 +11,7 @@ import stat
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
@@ -23,7 +23,7 @@ from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.errors import DirectoryInUse, StationRetired, StoreError, StoreUnusable, UsageError
-from roamcast.mss_station.setup import init, join_files
+from roamcast.mss_station.setup import damage, init, join_files
 from roamcast.mss_station.setup.directory_state import (
     FOUNDED_FOLDER,
     WAITING_FILE,
@@ -51,7 +51,7 @@ from roamcast.mss_station.system.files import (
     read_station,
     replace_file,
 )
-from roamcast.mss_station.system.markers import rollback_reason
+from roamcast.mss_station.system.markers import JOINING_FILE, damage_advice, rollback_reason
 from roamcast.transport.text_files import decode_text
 from roamcast.transport.wire.invitation import TokenError, parse
 
@@ -133,7 +133,7 @@ class Startup:
         if (reason := rollback_reason(directory)) is not None:
             return f"{directory} is marked as rolled back: {reason}"
         if has_station:
-            return self._finish_join() or self._await_removal()
+            return self._finish_join() or self._await_repair() or self._await_removal()
         if has_store:
             raise StoreUnusable(f"{directory} has a store but no {STATION_FILE}; put that back, or empty the directory")
         self._check_place()
@@ -173,6 +173,15 @@ class Startup:
                 if join_files.finish(self._directory) is None:
                     return "the directory has an unfinished `restore`, `recover` or `join --rejoin`; run that again"
         return None
+
+    def _await_repair(self) -> str | None:
+        """Return advice if the station has stopped as damaged. Its container stays up, so `recover` can run in it."""
+        return damage_advice(self._directory) if damage.is_marked(self._directory) and self._is_damaged else None
+
+    @cached_property
+    def _is_damaged(self) -> bool:
+        with DirectoryLock(self._directory):
+            return damage.find_damage(self._directory, self._read_own_station().info) is not None
 
     def _await_removal(self) -> str | None:
         """Return advice if the station is retired or lost. If it exited, its container would restart for ever."""
@@ -261,7 +270,7 @@ class Startup:
         directory = self._directory
         with DirectoryLock(directory):
             if join_files.has_begun(directory) and not (directory / STATION_FILE).exists():
-                keys = () if keep_keys else (CURVE_FILE, SIGNING_FILE, join_files.JOINING_FILE)
+                keys = () if keep_keys else (CURVE_FILE, SIGNING_FILE, JOINING_FILE)
                 for name in (*join_files.STORE_FILES, *keys):
                     (directory / name).unlink(missing_ok=True)
             (directory / INVITATION_FILE).unlink(missing_ok=True)

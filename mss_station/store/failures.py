@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 from roamcast.middleware.errors import Error, InvariantError
 from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store.reserve import free_bytes
+from roamcast.mss_station.system.markers import repair_remedy
 
 T = TypeVar("T")
 
@@ -28,12 +29,6 @@ OTHER_SCHEMA: Final = re.compile(
     r"no such (column|table|index)|table \S+ has (no column|\d+ columns)|ON CONFLICT clause does not match"
 )
 """SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
-
-REJOIN_REMEDY: Final = (
-    "use its backup (mss-station restore FILE DIR), or "
-    "declare the station lost at another station (mss-station stations retire DIR ID --lost) and let it join again "
-    "(mss-station join DIR TOKEN --rejoin, or join in a new directory)"
-)
 
 
 def translate_errors(path: Path, work: Callable[[], T]) -> T:
@@ -53,6 +48,8 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
     code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF
     if code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _is_full(path)):
         return StoreFull(f"{path}: no space left ({error}); free space on its volume")
+    if getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_IOERR_READ:
+        return unreadable(path, str(error))
     if code in UNWRITABLE:
         return StoreUnwritable(
             f"{path}: cannot be written ({error}); check the disk, and that this user may write in the directory"
@@ -69,8 +66,15 @@ def damaged(path: Path, why: str) -> StoreDamaged:
     """Return the error for a corrupt store."""
     return StoreDamaged(
         f"{path}: damaged ({why}). Keep the file. Do not start with an empty or older store, which would reuse "
-        "message numbers. Restore an undamaged copy of the directory that is not older; if there is none, "
-        f"{REJOIN_REMEDY}"
+        f"message numbers. Check the disk, and {repair_remedy(path.parent)}"
+    )
+
+
+def unreadable(path: Path, why: str) -> StoreUnwritable:
+    """Return the error for a store that the operating system fails to read."""
+    return StoreUnwritable(
+        f"{path}: cannot be read ({why}); check the disk and the file's permissions. If the store is lost, "
+        f"{repair_remedy(path.parent)}"
     )
 
 
@@ -92,7 +96,8 @@ def database_replaced(path: Path) -> StoreUnusable:
     """Return the error for a database that is no longer at `path`."""
     return StoreUnusable(
         f"{path}: was deleted, moved or replaced while the station was running, so further messages would be lost. "
-        f"Put the station's own file back, and start the station again. If the store is lost, {REJOIN_REMEDY}"
+        "Put the station's own file back, and start the station again. If the store is lost, "
+        f"{repair_remedy(path.parent)}"
     )
 
 

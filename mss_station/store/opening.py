@@ -22,12 +22,13 @@ from roamcast.mss_station.errors import (
     StoreVersion,
 )
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.failures import REJOIN_REMEDY, damaged
+from roamcast.mss_station.store.failures import damaged, unreadable
 from roamcast.mss_station.store.locks import HEADER_BYTES, Connection, read_header
 from roamcast.mss_station.store.migration import OLDER_VERSIONS, SCHEMA, SCHEMA_VERSION, migrate
+from roamcast.mss_station.system.markers import STORE_FILE, repair_remedy
 from roamcast.transport.durable_files import sync_folder
 
-STORE_NAME: Final = "station.db"
+STORE_NAME: Final = STORE_FILE
 APPLICATION_ID: Final = 0x526F616D
 """ASCII "Roam". It is in the SQLite header, where `file` and other tools find it."""
 
@@ -127,7 +128,8 @@ def examine(path: Path, identity: StationIdentity) -> None:
         raise StoreIdentity(
             f"{path}: belongs to station {found.station_id!r}, slot {found.slot}, generation {found.generation}; "
             f"station.toml has {identity.station_id!r}, slot {identity.slot}, generation "
-            f"{identity.generation}. Use the store and station.toml of the same station"
+            f"{identity.generation}. Use the store and station.toml of the same station. If they are, the store is "
+            f"damaged, so {repair_remedy(path.parent)}"
         )
     if os.name == "posix" and stat.S_IMODE(path.stat().st_mode) & 0o077:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
@@ -161,28 +163,32 @@ def _examine_header(path: Path) -> None:
     except FileNotFoundError:
         raise StoreMissing(
             f"{path}: there is no store. Restore this station's own store; an empty one is not created, because it "
-            f"would reuse message numbers. If the store is lost, {REJOIN_REMEDY}"
+            f"would reuse message numbers. If the store is lost, {repair_remedy(path.parent)}"
         ) from None
     except OSError as error:
-        raise StoreUnwritable(f"{path}: cannot be read ({error.strerror})") from error
+        raise unreadable(path, str(error.strerror)) from error
     if header is None:
         return  # examined when this process first connected
     if len(header) < HEADER_BYTES or not header.startswith(b"SQLite format 3\0"):
         raise StoreForeign(
             f"{path}: not an SQLite file, or its header is damaged. Restore the station's store. If the store is lost,"
-            f" {REJOIN_REMEDY}"
+            f" {repair_remedy(path.parent)}"
         )
     _examine_format(path, int.from_bytes(header[68:72], "big"), int.from_bytes(header[60:64], "big", signed=True))
 
 
 def _examine_format(path: Path, application: int, version: int) -> None:
     if application != APPLICATION_ID:
-        raise StoreForeign(f"{path}: an SQLite file of another program. Move it away and restore the station's store")
+        raise StoreForeign(
+            f"{path}: an SQLite file of another program, or its header is damaged. Put the station's own store back, "
+            f"or {repair_remedy(path.parent)}"
+        )
     if version != SCHEMA_VERSION and version not in OLDER_VERSIONS:
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(
             f"{path}: store format {version} is {newer} this release, which uses format {SCHEMA_VERSION}. Run the "
-            "release that wrote it; the file has not been changed"
+            "release that wrote it; the file has not been changed. If no such release has run here, the header is "
+            f"damaged, so {repair_remedy(path.parent)}"
         )
 
 

@@ -23,7 +23,7 @@ from typing import Final, Self
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
 from roamcast.mss_station.system.files import STATION_FILE, replace_file
-from roamcast.mss_station.system.markers import ROLLBACK_MARKER, rollback_reason
+from roamcast.mss_station.system.markers import PEERS_SEEN_FILE, ROLLBACK_MARKER, rollback_reason
 from roamcast.transport.durable_files import OwnLock, sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -79,8 +79,6 @@ def _identity_of(path: Path) -> str:
             (generation,) = struct.unpack_from("I", fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8)))
         return f"{os.fstat(file.fileno()).st_ino} {generation}\n"
 
-
-PEERS_SEEN_FILE: Final = "peers-seen.json"
 
 _log = logging.getLogger("roamcast.station")
 

@@ -1,24 +1,60 @@
-"""The files that mark a directory as a station's, or as an old copy. Reading them needs none of the station's code."""
+"""The files that show the state of a stopped station, and the advice for each. They need none of the station's code."""
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Final
 
 STATION_FILE: Final = "station.toml"
+STORE_FILE: Final = "station.db"
+PEERS_FILE: Final = "peers.json"
+PEERS_SEEN_FILE: Final = "peers-seen.json"
+JOINING_FILE: Final = "joining.toml"
 ROLLBACK_MARKER: Final = "went-back"
+DAMAGE_MARKER: Final = "damaged"
 
 
 def rollback_reason(path: Path) -> str | None:
     """Return the text of the rollback marker, or None if there is no marker."""
-    try:
-        return (path / ROLLBACK_MARKER).read_text("utf-8").strip()
-    except (OSError, ValueError):
-        return None
+    return _read(path / ROLLBACK_MARKER)
+
+
+def damage_advice(path: Path) -> str | None:
+    """Return cause and remedy if the station's store is missing or has stopped it as damaged, and otherwise None."""
+    if (path / STATION_FILE).exists() and not (path / STORE_FILE).exists():
+        return f"{path / STORE_FILE}: there is no store. Put it back, or {repair_remedy(path)}"
+    cause = _read(path / DAMAGE_MARKER)
+    return None if cause is None else f"{cause} {repair_remedy(path)}"
+
+
+def repair_remedy(path: Path) -> str:
+    """Return the end of a sentence with the command that replaces the unusable store in the directory `path`."""
+    recover = f"rebuild the station from its peers: {command_for('recover', path)}"
+    restore = f"restore the station's backup: {command_for('restore FILE', path)}"
+    peers = _read(path / PEERS_FILE)
+    if (path / JOINING_FILE).exists():
+        return f"finish the station's replacement: {command_for('recover', path)}"
+    if peers is not None:
+        return restore if peers == "[]" else recover
+    # The directory has never run, or only under a release that did not list the peers.
+    return recover if (path / PEERS_SEEN_FILE).exists() else f"{restore} (in a group, {recover})"
+
+
+def command_for(command: str, path: Path) -> str:
+    """Return a command on the directory `path` that can be pasted into a shell with any working directory."""
+    return f"mss-station {command} {shlex.quote(str(path.absolute()))}"
 
 
 def how_to_start(path: Path) -> str:
     """Return the advice for a stopped station: the command that starts it, or the reason why that would fail."""
     if (reason := rollback_reason(path)) is not None:
         return f"it is marked as rolled back: {reason}"
-    return f"start it with: mss-station run {path}"
+    return damage_advice(path) or f"start it with: mss-station run {path}"
+
+
+def _read(file: Path) -> str | None:
+    try:
+        return file.read_text("utf-8").strip()
+    except (OSError, ValueError):
+        return None

@@ -23,6 +23,7 @@ from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreWentBack
 from roamcast.mss_station.setup import join_files, recovery
+from roamcast.mss_station.setup.join import own_token
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.station import connect_peer
@@ -289,7 +290,7 @@ def test_the_key_of_a_lost_station_cannot_fetch_the_station_records(pair, comman
     old = read_station(pair.path("s2")).info
     pair.running["s2"].stop()
     command("stations", "retire", pair.path("s1"), "s2", "--lost")
-    token = recovery._own_token(pair.path("s2"), read_station(pair.path("s1")).info, time.time_ns() // 1_000)
+    token = own_token(read_station(pair.path("s2")).keys, read_station(pair.path("s1")).info, time.time_ns() // 1_000)
     own = Join(LINK_VERSION, old.id, old.generation, old.hosts, old.stations, old.key, old.key, old.signing_key)
     context = new_context()
     try:

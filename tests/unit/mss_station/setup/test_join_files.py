@@ -158,7 +158,7 @@ def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig)
     assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == joiner.key
 
 
-STEPS = 14
+STEPS = 15
 
 
 @pytest.mark.parametrize("nth", range(1, STEPS + 1))

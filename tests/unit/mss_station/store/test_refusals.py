@@ -39,7 +39,7 @@ from roamcast.mss_station.store import RESERVE_BYTES, RESERVE_NAME, STORE_NAME, 
 from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.tampering import ITEM, contents, edit, flip_a_bit
 
-REMEDY = "mss-station stations retire DIR ID --lost) and let it join again (mss-station join DIR TOKEN --rejoin"
+REMEDY = "rebuild the station from its peers: mss-station recover "
 
 
 def refused(directory: Path, identity: StationIdentity, kind: type[StoreError]) -> str:
@@ -179,7 +179,7 @@ def test_a_corrupt_schema_is_detected(
     connection.execute("PRAGMA writable_schema = ON")
     connection.execute("UPDATE sqlite_master SET sql = replace(sql, ?, ?)", (name, flipped))
     connection.close()
-    with pytest.raises(StoreDamaged, match=r"damaged .*--rejoin"), Store.open(directory, identity) as store:
+    with pytest.raises(StoreDamaged, match=r"damaged .*station recover"), Store.open(directory, identity) as store:
         store.load()
         store.commit([PutRow(make_row(1), 1)])
 
@@ -208,7 +208,7 @@ def test_a_flipped_bit_of_a_payload_is_detected(
         with pytest.raises(StoreDamaged) as caught:
             store.load_item(1, 3)
     text = str(caught.value)
-    assert "message (1, 3)" in text and str(directory / STORE_NAME) in text and "Restore an undamaged copy" in text
+    assert "message (1, 3)" in text and str(directory / STORE_NAME) in text and REMEDY in text
 
 
 COLUMNS = "topic first second third message position cleared checksum"

@@ -1,0 +1,71 @@
+"""Finding damage in a store, and remembering it across restarts in the file `damaged`.
+
+A start does not read the backlog. Without the marker, a supervisor would restart a station that has stopped at a
+damaged row, and the station would seem healthy to its peers and its operator until it met that row again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from roamcast.mss_station.errors import StoreError, StoreMissing, StoreUnusable, StoreUnwritable
+from roamcast.mss_station.store import STORE_NAME, StationIdentity, read_lan, verify_store
+from roamcast.mss_station.store.failures import translate_errors
+from roamcast.mss_station.store.opening import examine
+from roamcast.mss_station.system.files import StationInfo, replace_file
+from roamcast.mss_station.system.markers import DAMAGE_MARKER, repair_remedy
+from roamcast.transport.errors import KeyFileError
+from roamcast.transport.plain_text import printable
+
+
+def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
+    """Read the whole store, and return the reason why the station `own` cannot use it, or None.
+
+    One flipped bit can make a store look like that of another program, release or station, so these count as damage.
+
+    Raises:
+        StoreBusy, StoreFull: The store cannot be judged at present.
+    """
+    path = directory / STORE_NAME
+    try:
+        translate_errors(path, lambda: examine(path, StationIdentity(own.id, own.slot, own.generation)))
+        verify_store(directory)
+        read_lan(directory)
+    except (StoreUnusable, StoreUnwritable) as error:
+        return error
+    return None
+
+
+def is_marked(directory: Path) -> bool:
+    """Return whether the store in `directory` has been found damaged, and no station has started on it since."""
+    return (directory / DAMAGE_MARKER).exists()
+
+
+def mark(directory: Path, error: StoreError) -> None:
+    """Record `error` without its remedy, which depends on where the directory is mounted. Raises KeyFileError."""
+    replace_file(directory / DAMAGE_MARKER, printable(str(error).removesuffix(repair_remedy(directory))) + "\n")
+
+
+def unmark(directory: Path) -> None:
+    """Remove the marker, if there is one."""
+    (directory / DAMAGE_MARKER).unlink(missing_ok=True)
+
+
+@contextmanager
+def remembering(directory: Path, own: StationInfo) -> Iterator[None]:
+    """Mark the directory if the block raises an error that advises a repair. A missing store needs no marker.
+
+    Raises:
+        StoreError: The directory is marked already, and its store is still damaged. The block has not run.
+    """
+    try:
+        if is_marked(directory) and (damage := find_damage(directory, own)) is not None:
+            raise damage
+        yield
+    except StoreError as error:
+        if str(error).endswith(repair_remedy(directory)) and not isinstance(error, StoreMissing):
+            with suppress(KeyFileError):  # a failing disk must not hide the first error
+                mark(directory, error)
+        raise

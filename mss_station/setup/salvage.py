@@ -1,0 +1,97 @@
+"""Reading the parts of a damaged store that are still intact. The store is not changed."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from roamcast.middleware.errors import Error
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.known_peers import contacts_of
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.store import STORE_NAME, PutTail
+from roamcast.mss_station.store.columns import unsigned
+from roamcast.mss_station.store.failures import translate_errors
+from roamcast.mss_station.store.lan import load_entries
+from roamcast.mss_station.store.mail import load_mail, load_mail_lost
+from roamcast.mss_station.store.opening import connect
+from roamcast.mss_station.store.tail import load_tail
+from roamcast.mss_station.system.files import StationInfo
+from roamcast.transport.segment.tail import decode_tail
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class LostMail:
+    """The numbers of the station mail that a replaced store held. The fields are keys of `recover --json`."""
+
+    unread: dict[str, list[int]]
+    """By sender: the mail that no reader had acknowledged."""
+    unconfirmed: dict[str, list[int]]
+    """By destination: the mail whose arrival had not been confirmed."""
+
+
+def salvage_peers(directory: Path, own: StationInfo) -> list[StationInfo] | None:
+    """Return the peers in the store's configuration, or None if their records are unreadable."""
+    entries = _read(directory, own.generation, lambda connection: load_entries(connection, [schema.STATIONS]))
+    return contacts_of(ConfigRegistry(own, entries)) if entries else None
+
+
+def salvage_tail(directory: Path, own: StationInfo) -> list[PutTail]:
+    """Return the tail of the delivery log, up to its first unreadable part."""
+    tail: list[PutTail] = []
+
+    def read(connection: sqlite3.Connection) -> None:
+        for part in load_tail(connection):
+            decode_tail(part.events)
+            tail.append(part)
+
+    _read(directory, own.generation, read)
+    return tail
+
+
+def salvage_mail(directory: Path, own: schema.StationRecord, names: dict[int, str]) -> LostMail | None:
+    """Return the store's station mail, or None if it is unreadable. `names` has the stations' ids by slot."""
+
+    def by_station(mail: Iterable[tuple[int, int]]) -> dict[str, list[int]]:
+        numbers: dict[str, list[int]] = {}
+        for slot, number in sorted(mail):
+            numbers.setdefault(names.get(slot, f"slot {slot}"), []).append(number)
+        return numbers
+
+    def read(connection: sqlite3.Connection) -> LostMail:
+        image = load_mail(connection, own.slot)
+        sent: list[tuple[int, Iterable[int]]] = [*image.outgoing.items(), *load_mail_lost(connection).items()]
+        return LostMail(
+            unread=by_station([*image.held, *((item.src, item.number) for item in image.inbox.values())]),
+            unconfirmed=by_station((slot, number) for slot, numbers in sent for number in numbers),
+        )
+
+    return _read(directory, own.generation, read)
+
+
+def _read(directory: Path, generation: int, read: Callable[[sqlite3.Connection], T]) -> T | None:
+    """Return the result of `read`, or None if it fails or the store is another station's."""
+    path = directory / STORE_NAME
+
+    def attempt() -> T | None:
+        with closing(connect(path, "ro")) as connection:
+            connection.execute("PRAGMA writable_schema = ON")  # tolerates a truncated file and a damaged schema
+            return None if _is_foreign(connection, generation) else read(connection)
+
+    with suppress(Error, OSError):
+        if path.stat().st_size:  # SQLite deletes the write-ahead log of an empty file
+            return translate_errors(path, attempt)
+    return None
+
+
+def _is_foreign(connection: sqlite3.Connection, generation: int) -> bool:
+    """Return whether the store has a generation that no flipped bit explains."""
+    with suppress(sqlite3.Error, TypeError):
+        return (unsigned(connection.execute("SELECT generation FROM self").fetchone()[0]) ^ generation).bit_count() > 1
+    return False
