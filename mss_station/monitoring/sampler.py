@@ -14,7 +14,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRow
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE
-from roamcast.mss_station.errors import StoreError
+from roamcast.mss_station.errors import StoreDamaged, StoreError
 from roamcast.mss_station.log.uploader import Uploader
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
@@ -257,8 +257,10 @@ def link_states(engine: Engine) -> list[Json]:
 
 
 def or_none(read: Callable[[], T]) -> T | None:
-    """Return the result of `read`, or None if the disk or the store fails."""
+    """Return the result of `read`, or None if the disk or the store fails. Raises StoreDamaged."""
     try:
         return read()
+    except StoreDamaged:
+        raise
     except (OSError, StoreError):
         return None

@@ -15,7 +15,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import SETTINGS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreNotCommitted
+from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreDamaged, StoreNotCommitted
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.requests.answers import refusal
 from roamcast.mss_station.requests.changes import Handler, change_commands
@@ -118,6 +118,8 @@ class CommandHandlers:
             step()
         except Error as error:
             client.answer(refusal(error))
+            if isinstance(error, StoreDamaged):
+                raise  # the station must stop, and must not commit what the command has changed so far
             if isinstance(error, StoreNotCommitted) and self._engine.has_open_tick:
                 raise  # the core may be half changed, so the engine must discard the tick
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
