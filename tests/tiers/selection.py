@@ -23,6 +23,7 @@ from tests import tiers
 COSTLY_FOLDERS = (
     "tests/compat/",
     "tests/conformance/",
+    "tests/damage/",
     "tests/docs/",
     "tests/integration/",
     "tests/mutation/",

@@ -1,0 +1,1 @@
+"""A seeded search for flipped bits in a station's store that change what hosts receive."""
