@@ -5,12 +5,14 @@ Every write of a running station becomes durable in one place: the COMMIT in `St
     store.py       `Store`, and read-only access for commands
     opening.py     creating and checking the file; SQLite's durability settings
     locks.py       protection of the open files against other programs
-    schema.sql     the tables
+    schema.sql     the tables; tables.py has a `Table` for each
+    table.py       reading and writing rows with their checksums
+    inventory.py   the record that reveals a hidden row of the backlog; verification.py checks a whole store
     migration.py   converting older formats
     batch.py       the writes of one tick, coalesced into SQL statements
     loading.py     reading the state back at startup
-    backlog.py     writing and querying the backlog, which is never loaded as a whole
-    columns.py     encoding values as columns; checksums.py adds row checksums
+    backlog.py     querying the backlog, which is never loaded as a whole; backlog_writes.py changes it
+    columns.py     encoding values as columns
     copying.py     copying the store, for a backup or a restore
     collection.py  deleting garbage-collected log entries
     space.py       limiting the file's growth on a nearly full disk, and shrinking it

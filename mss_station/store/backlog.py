@@ -1,51 +1,38 @@
-"""The backlog table: its writes, and the `Backlog` through which a core queries it.
+"""The `Backlog` through which a core queries the backlog table.
 
-Rows are keyed by position, so archiving appends to the table. Indexes order them by id, audience and topic family.
+Indexes order the rows by id, audience and topic family. Every result is compared with the inventory.
 """
 
 from __future__ import annotations
 
-import sqlite3
 import zlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from itertools import pairwise
+from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import BacklogEntry, BacklogMessage
 from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, Kind, Vector, is_wildcard
-from roamcast.mss_station.store import columns
-from roamcast.mss_station.store.columns import (
-    HEADER_COLUMNS,
-    ITEM_COLUMNS,
-    KINDS,
-    NUMBER_BITS,
-    NUMBER_MASK,
-    ROW_COLUMNS,
-    UNSIGNED_MASK,
-    message_key,
-)
+from roamcast.mss_station.store import columns, inventory
+from roamcast.mss_station.store.checksums import Corrupt, Values
+from roamcast.mss_station.store.columns import KINDS, NUMBER_BITS, NUMBER_MASK, UNSIGNED_MASK, message_key
 from roamcast.mss_station.store.failures import translate_errors
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.payloads import ID, find_payload
+from roamcast.mss_station.store.tables import BACKLOG
 
-QUEUE_COLUMNS: Final = "audience, cut, queue_rank, queue_offset, family_rank, family_offset"
-ALL_COLUMNS: Final = f"{QUEUE_COLUMNS}, {ROW_COLUMNS}, {ITEM_COLUMNS}"
-INSERT_ENTRY: Final = f"INSERT INTO backlog ({ALL_COLUMNS}) VALUES ({columns.placeholders(ALL_COLUMNS)})"
-COPY_ENTRY: Final = (
-    f"INSERT INTO backlog ({ALL_COLUMNS})"
-    f" SELECT ?,?,?,?,?,?, {ROW_COLUMNS.replace(' position,', ' ?,')}, {ITEM_COLUMNS} FROM message WHERE id = ?"
-)
-TRIM: Final = "DELETE FROM backlog INDEXED BY backlog_by_audience WHERE audience = ? AND position <= ?"
-
-SELECT: Final = f"SELECT {QUEUE_COLUMNS}, {HEADER_COLUMNS} FROM backlog"
+SELECT: Final = f"SELECT {BACKLOG.selection} FROM backlog"
 BY_AUDIENCE: Final = f"{SELECT} INDEXED BY backlog_by_audience"
 FIRST_OF_NEXT: Final = f"{BY_AUDIENCE} WHERE audience > ? ORDER BY audience, position LIMIT 1"
 LAST_OF_AUDIENCE: Final = f"{BY_AUDIENCE} WHERE audience = ? ORDER BY position DESC LIMIT 1"
 SMALL_ITEM_BYTES: Final = 1_024
 """A host's stream reads payloads up to this size with their entries. Larger ones are read only when they are sent."""
 SELECT_MESSAGES: Final = (
-    "SELECT position, audience, id, kind, host, incarnation, number, expires, checksum,"
-    f" CASE WHEN length(item) <= {SMALL_ITEM_BYTES} THEN item ELSE length(item) END FROM backlog"
+    f"SELECT {BACKLOG.selection}, CASE WHEN length(item) <= {SMALL_ITEM_BYTES} THEN item END FROM backlog"
 )
+# The parameters of a page are the owner of its list in the inventory, the key before the page, and the limit.
 AUDIENCE_PAGE: Final = "INDEXED BY backlog_by_audience WHERE audience = ? AND position > ? ORDER BY position LIMIT ?"
 FAMILY_PAGE: Final = (
     f"INDEXED BY backlog_by_family WHERE audience >> {HOST_BITS} = ? AND audience >= {FAMILIES_FROM}"
@@ -55,58 +42,43 @@ OF_AUDIENCE: Final = f"{SELECT} {AUDIENCE_PAGE}"
 OF_FAMILY: Final = f"{SELECT} {FAMILY_PAGE}"
 MESSAGES_OF_AUDIENCE: Final = f"{SELECT_MESSAGES} {AUDIENCE_PAGE}"
 MESSAGES_OF_FAMILY: Final = f"{SELECT_MESSAGES} {FAMILY_PAGE}"
-OF_STREAM: Final = f"{SELECT} WHERE id BETWEEN ? AND ? ORDER BY id LIMIT ?"
-FOLLOWING: Final = f"{SELECT} WHERE position > ? ORDER BY position LIMIT ?"
-CUT_AT: Final = "SELECT cut FROM backlog WHERE position <= ? ORDER BY position DESC LIMIT 1"
-PAYLOAD: Final = f"SELECT {ITEM_COLUMNS} FROM backlog WHERE id = ? AND checksum >= 0"
+OF_STREAM: Final = f"{SELECT} WHERE id <= (? << {NUMBER_BITS} | {NUMBER_MASK}) AND id > ? ORDER BY id LIMIT ?"
+FOLLOWING: Final = f"{SELECT} WHERE position > ?2 ORDER BY position LIMIT ?3"
+CUT_AT: Final = f"{SELECT} WHERE position <= ? ORDER BY position DESC LIMIT 1"
 
-BELOW_ALL_AUDIENCES: Final = -(1 << 63)
+CHECKSUM: Final = BACKLOG.width
+_message_columns: Final = itemgetter(
+    *map(BACKLOG.columns.index, ("position", "audience", "id", "kind", "host", "incarnation", "number", "expires")),
+    CHECKSUM - 2,
+    CHECKSUM - 1,
+    CHECKSUM + 1,
+)
 
 T = TypeVar("T")
 
 
-def append_entries(connection: sqlite3.Connection, entries: Sequence[BacklogEntry]) -> None:
-    """Insert entries inside the caller's transaction. Those that are in the log are copied from it within SQLite.
-
-    Raises:
-        sqlite3.Error: A statement failed.
-        InvariantError: An entry has no payload, neither in the write nor in the log.
-    """
-    copies = [(*_queue_columns(entry), entry.position, message_key(entry.row.slot, entry.row.n)) for entry in entries]
-    if connection.executemany(COPY_ENTRY, copies).rowcount == len(entries):
-        return
-    found = connection.execute("SELECT position, id FROM backlog WHERE position >= ?", (entries[0].position,))
-    copied = set(found)
-    supplied = [
-        (*_queue_columns(entry), *columns.row_columns(entry.row, entry.position))
-        for entry, copy in zip(entries, copies, strict=True)
-        if copy[-2:] not in copied
-    ]
-    connection.executemany(INSERT_ENTRY, supplied)
+def disagreement(listed: inventory.ListId) -> Corrupt:
+    """Return the error for a search whose result is not what the inventory lists."""
+    return Corrupt(f"an entry of the backlog is hidden or misplaced, according to list {listed} of its inventory")
 
 
-def trim_queues(connection: sqlite3.Connection, trims: Mapping[int, int]) -> None:
-    """Delete each audience's entries up to a position, inside the caller's transaction. Raises sqlite3.Error."""
-    connection.executemany(TRIM, trims.items())
+def _listed_position(values: Values) -> int | None:
+    """Return the position of a row, unless the row is from before format 9 and therefore not in the inventory."""
+    return None if values[CHECKSUM] is None else int(values[0])
 
 
-def _queue_columns(entry: BacklogEntry) -> tuple[int, bytes, int, int, int, int]:
-    cut = columns.vector_blob(entry.cut)
-    return entry.audience, cut, entry.rank, entry.offset, entry.family_rank, entry.family_offset
+def _entry(values: Values) -> BacklogEntry:
+    row = columns.row(values[ID], values[0], values[ID + 1 : CHECKSUM])
+    return BacklogEntry(values[0], row, values[1], columns.vector(values[2]), *values[3:ID])
 
 
-def _entry(values: tuple[Any, ...]) -> BacklogEntry:
-    return BacklogEntry(values[7], columns.row(values[6:]), values[0], columns.vector(values[1]), *values[2:6])
-
-
-def _message(values: tuple[Any, ...]) -> BacklogMessage:
+def _message(values: Values) -> BacklogMessage:
     """Decode a row of SELECT_MESSAGES. A corrupt payload is left out, so that it fails only when it is to be sent."""
-    position, audience, key, kind, host, incarnation, number, expires, checksum, content = values
-    size, item = (content, None) if type(content) is int else (len(content), content)
+    position, audience, key, kind, host, incarnation, number, expires, checksum, size, item = _message_columns(values)
     if type(item) is not bytes or zlib.crc32(item) != checksum:
         item = None
     if (lean := checksum < 0) and size:
-        raise ValueError(f"message {columns.message_id(key)} is marked as header-only but has a payload")
+        raise Corrupt(f"message {columns.message_id(key)} is marked as header-only but has a payload")
     # Positional, because keywords would add about 1 us to every message.
     return BacklogMessage(
         position,
@@ -130,67 +102,96 @@ class StoredBacklog:
     Every query raises StoreDamaged if it meets corrupt data, and StoreUnwritable or StoreBusy if it cannot read.
     """
 
-    def __init__(self, connection: sqlite3.Connection, path: Path) -> None:
+    def __init__(self, connection: Connection, path: Path) -> None:
         """Read through `connection`. Errors name `path`."""
         self._connection = connection
         self._path = path
 
-    def _entries(self, query: str, *parameters: int) -> list[BacklogEntry]:
-        return self._read(_entry, query, *parameters)
+    def _page(
+        self, decode: Callable[[Values], T], query: str, kind: int, owner: int, after: int, limit: int
+    ) -> list[T]:
+        def read() -> list[T]:
+            found = self._connection.execute(query, (owner, after, limit)).fetchall()
+            BACKLOG.verify(self._connection, found)
+            key = ID if kind == inventory.STREAM else 0
+            keys = [values[key] for values in found if values[CHECKSUM] is not None]
+            wanted = len(keys) + (len(found) < limit)  # nothing may follow a page that is not full
+            if keys != inventory.following(self._connection, (kind, owner), after, wanted):
+                raise disagreement((kind, owner))
+            if len(keys) < len(found) and not self._is_plausible(found, key, after):
+                raise disagreement((kind, owner))
+            return list(map(decode, found))
 
-    def _read(self, decode: Callable[[tuple[Any, ...]], T], query: str, *parameters: int) -> list[T]:
-        execute = self._connection.execute
-        return translate_errors(self._path, lambda: list(map(decode, execute(query, parameters).fetchall())))
+        return translate_errors(self._path, read)
+
+    def _is_plausible(self, found: list[Values], key: int, after: int) -> bool:
+        """Check a page with rows from before format 9, whose last one could stand in the place of a newer row."""
+        ascends = all(a < b for a, b in pairwise([after, *(values[key] for values in found)]))
+        return ascends and BACKLOG.get(self._connection, found[-1][0]) == found[-1][:CHECKSUM]
 
     def ends(self) -> list[tuple[BacklogEntry, BacklogEntry]]:
-        """See `Backlog.ends`. This takes two index searches per audience, whatever the length of its queue."""
+        """See `Backlog.ends`. This takes a few index searches per audience, whatever the length of its queue."""
+        return translate_errors(self._path, self._ends)
+
+    def _ends(self) -> list[tuple[BacklogEntry, BacklogEntry]]:
+        connection = self._connection
+        listed = inventory.ends(connection, inventory.AUDIENCE)
         ends = []
-        audience = BELOW_ALL_AUDIENCES
-        while first := self._entries(FIRST_OF_NEXT, audience):
-            audience = first[0].audience
-            ends.append((first[0], self._entries(LAST_OF_AUDIENCE, audience)[0]))
+        audience = inventory.LOWEST
+        while first := connection.execute(FIRST_OF_NEXT, (audience,)).fetchone():
+            previous, audience = audience, first[1]
+            last = connection.execute(LAST_OF_AUDIENCE, (audience,)).fetchone()
+            if last is None or audience <= previous:
+                raise disagreement((inventory.AUDIENCE, audience))
+            BACKLOG.verify(connection, [first, last])
+            listed_first, listed_last = listed.pop(audience, (None, None))
+            if _listed_position(first) not in (None, listed_first) or _listed_position(last) != listed_last:
+                raise disagreement((inventory.AUDIENCE, audience))
+            head = _entry(first)
+            ends.append((head, head if last == first else _entry(last)))
+        if listed:
+            raise disagreement((inventory.AUDIENCE, min(listed)))
         return ends
 
     def of_audience(self, audience: int, after: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_audience`."""
         if is_wildcard(audience):
-            return self._entries(OF_FAMILY, audience >> HOST_BITS, after, limit)
-        return self._entries(OF_AUDIENCE, audience, after, limit)
+            return self._page(_entry, OF_FAMILY, inventory.FAMILY, audience >> HOST_BITS, after, limit)
+        return self._page(_entry, OF_AUDIENCE, inventory.AUDIENCE, audience, after, limit)
 
     def messages(self, audience: int, after: int, limit: int) -> list[BacklogMessage]:
         """See `Backlog.messages`."""
         if is_wildcard(audience):
-            return self._read(_message, MESSAGES_OF_FAMILY, audience >> HOST_BITS, after, limit)
-        return self._read(_message, MESSAGES_OF_AUDIENCE, audience, after, limit)
+            return self._page(_message, MESSAGES_OF_FAMILY, inventory.FAMILY, audience >> HOST_BITS, after, limit)
+        return self._page(_message, MESSAGES_OF_AUDIENCE, inventory.AUDIENCE, audience, after, limit)
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""
-        start = message_key(slot, 0)
-        return self._entries(OF_STREAM, start + max(first, 0), start + NUMBER_MASK, limit)
+        return self._page(_entry, OF_STREAM, inventory.STREAM, slot, message_key(slot, 0) + max(first - 1, 0), limit)
 
     def following(self, after: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.following`."""
-        return self._entries(FOLLOWING, after, limit)
+        return self._page(_entry, FOLLOWING, inventory.POSITIONS, 0, after, limit)
 
     def cut_at(self, position: int) -> Vector:
         """See `Backlog.cut_at`."""
 
         def read() -> Vector:
-            found = self._connection.execute(CUT_AT, (position,)).fetchone()
-            return columns.vector(found[0]) if found else ()
+            found = self._connection.execute(CUT_AT, (position,)).fetchall()
+            BACKLOG.verify(self._connection, found)
+            listed = inventory.last(self._connection, (inventory.POSITIONS, 0), position)
+            if listed != (_listed_position(found[0]) if found else None):
+                raise disagreement((inventory.POSITIONS, 0))
+            return columns.vector(found[0][2]) if found else ()
 
         return translate_errors(self._path, read)
 
     def payload(self, slot: int, n: int) -> bytes:
         """See `Backlog.payload`."""
-
-        def read() -> bytes:
-            found = self._connection.execute(PAYLOAD, (message_key(slot, n),)).fetchone()
-            if found is None:
-                raise InvariantError(f"the backlog has no payload of message ({slot}, {n})")
-            return columns.item(slot, n, *found)
-
-        return translate_errors(self._path, read)
+        item = translate_errors(self._path, lambda: find_payload(self._connection, message_key(slot, n), [BACKLOG]))
+        if item is None:
+            raise InvariantError(f"the backlog has no payload of message ({slot}, {n})")
+        return item
 
     def committed(self, writes: Sequence[object]) -> None:
         """Ignore `writes`: the store has executed them."""

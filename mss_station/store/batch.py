@@ -11,11 +11,10 @@ collection.py deletes the rows below them. Nothing here commits: see `Store.comm
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from roamcast.middleware.errors import InvariantError, ensure
+from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, TrimBacklog
 from roamcast.middleware.model.config_records import (
     DropEntry,
@@ -69,54 +68,32 @@ from roamcast.middleware.model.writes import (
     SpoolTrim,
     Write,
 )
-from roamcast.mss_station.store.backlog import append_entries, trim_queues
+from roamcast.mss_station.store.backlog_writes import append_entries, trim_queues
+from roamcast.mss_station.store.checksums import Values
 from roamcast.mss_station.store.columns import (
-    HOST_COLUMNS,
-    ITEM_COLUMNS,
     NUMBER_BITS,
-    RECORD_COLUMNS,
-    ROW_COLUMNS,
     host_columns,
     item_columns,
     message_id,
     message_key,
-    placeholders,
     record_columns,
     record_key,
     row_columns,
 )
 from roamcast.mss_station.store.group import GroupWrite, write_group
 from roamcast.mss_station.store.lan import write_lan
+from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.mail import MAIL_WRITES, MailStoreWrite, write_mail
+from roamcast.mss_station.store.own_row import load_own
+from roamcast.mss_station.store.payloads import find_row
 from roamcast.mss_station.store.postponed import PostponedWrite, write_postponed
 from roamcast.mss_station.store.replicated import write_duplicates, write_host_states
 from roamcast.mss_station.store.retained import write_values
-from roamcast.mss_station.store.spools import KEY, SpoolWrite, write_spool
+from roamcast.mss_station.store.spools import SpoolWrite, write_items, write_spool
+from roamcast.mss_station.store.tables import BACKLOG, HELD, HOST, HOST_STATE, MESSAGE, RECORD, SELF, STREAM
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite, write_tail
 
 StoreWrite = Write | MailStoreWrite | TailWrite
-
-INSERT_ROW: Final = f"INSERT INTO message ({ROW_COLUMNS}, {ITEM_COLUMNS}) VALUES ({placeholders(ROW_COLUMNS)},?,?)"
-ENTRY_TABLES: Final = ("message", "backlog")
-"""The tables of log entries. An archived entry is in both until its `message` row is deleted."""
-PLACE_ROW: Final = "UPDATE message SET position = ? WHERE id = ?"
-PUT_STREAM: Final = (
-    "INSERT INTO stream (slot, stored, delivered, floor, settled) VALUES (?,?,?,?,?) ON CONFLICT (slot) DO UPDATE SET"
-    " stored = max(stored, excluded.stored), delivered = max(delivered, excluded.delivered),"
-    " floor = max(floor, excluded.floor), settled = max(settled, excluded.settled)"
-)
-PUT_SELF: Final = (
-    "UPDATE self SET last_position = max(last_position, ?), hlc = max(hlc, ?), starts = coalesce(?, starts)"
-)
-PUT_RECORD: Final = f"INSERT OR REPLACE INTO record ({RECORD_COLUMNS}) VALUES ({placeholders(RECORD_COLUMNS)})"
-PUT_HELD: Final = f"INSERT OR REPLACE INTO held (origin, {RECORD_COLUMNS}) VALUES (?,{placeholders(RECORD_COLUMNS)})"
-PUT_HOST: Final = f"INSERT OR REPLACE INTO host ({HOST_COLUMNS}) VALUES (?,?,?,?,?,?,?,?)"
-PUT_ITEM: Final = f"INSERT OR REPLACE INTO spool_item (id, {ITEM_COLUMNS}) VALUES (?,?,?)"
-COPY_ITEM: Final = tuple(
-    f"INSERT OR IGNORE INTO spool_item (id, {ITEM_COLUMNS})"
-    f" SELECT id, {ITEM_COLUMNS} FROM {table} WHERE id = ? AND checksum >= 0"
-    for table in ENTRY_TABLES
-)
 
 
 class Batch:
@@ -125,22 +102,20 @@ class Batch:
     __slots__ = (
         "_archived",
         "_bodies",
-        "_clock_lag",
         "_duplicates",
         "_forgotten",
         "_held",
-        "_highest_forgotten",
         "_hlc",
         "_host_states",
         "_hosts",
         "_items",
         "_last_position",
         "_lists",
+        "_own",
         "_placed",
         "_records",
         "_rows",
         "_spool",
-        "_starts",
         "_streams",
         "_trims",
         "_values",
@@ -148,15 +123,15 @@ class Batch:
 
     def __init__(self, writes: Sequence[StoreWrite]) -> None:
         """Coalesce `writes` in order, without touching the database."""
-        self._rows: dict[int, list[int | bytes | None]] = {}
+        self._rows: dict[int, Values] = {}
         self._placed: dict[int, int] = {}
         self._bodies: dict[int, bytes] = {}
         self._streams: dict[int, list[int]] = {}
         """[stored, delivered, floor, settled] by origin slot. 0 leaves the stored counter unchanged."""
         self._last_position = 0
         self._hlc = 0
-        self._starts: int | None = None
-        self._clock_lag: int | None = None
+        self._own: dict[str, Any] = {}
+        """The other columns of `self` that are set."""
         self._records: dict[RecordKey, RecordImage | None] = {}
         self._archived: list[BacklogEntry] = []
         self._trims: dict[int, int] = {}
@@ -166,27 +141,27 @@ class Batch:
         self._held: dict[RecordKey, tuple[int, RecordImage] | None] = {}
         self._hosts: dict[int, HostEntry] = {}
         self._forgotten: list[tuple[int]] = []
-        self._highest_forgotten: int | None = None
         self._spool: list[SpoolWrite] = []
         self._items: dict[MessageId, SpoolItem | None] = {}
         self._values: dict[int, LastValue | None] = {}
-        self._lists: dict[Callable[[sqlite3.Connection, Any], None], list[Any]] = {}
+        self._lists: dict[Callable[[Connection, Any], None], list[Any]] = {}
         """Writes that keep their relative order, by the function that executes them."""
         add = ADD_WRITE
         for write in writes:
             add[type(write)](self, write)
 
-    def execute(self, connection: sqlite3.Connection) -> None:
+    def execute(self, connection: Connection) -> None:
         """Execute the writes inside the caller's transaction.
 
         Raises:
             sqlite3.Error: A statement failed. The caller rolls back.
+            ValueError: A row that is replaced, copied or deleted is corrupt.
             InvariantError: A write refers to a row that does not exist.
         """
         if self._rows:
-            connection.executemany(INSERT_ROW, self._rows.values())
+            MESSAGE.insert(connection, list(self._rows.values()))
         if self._placed:
-            _change_each(connection, PLACE_ROW, [(position, key) for key, position in self._placed.items()])
+            self._write_positions(connection)
         if self._archived:
             append_entries(connection, self._archived)
         if self._bodies:
@@ -194,16 +169,14 @@ class Batch:
         if self._spool:
             write_spool(connection, self._spool)
         if self._items:
-            self._write_items(connection)
+            write_items(connection, self._items)
         if self._trims:
             # Trimming comes after the payloads are copied. One tick may spool an entry that is only in the backlog, and
             # then trim it. With an earlier trim, the copy into `spool_item` could find no source.
             trim_queues(connection, self._trims)
         if self._forgotten:
-            connection.executemany("DELETE FROM host WHERE number = ?", self._forgotten)
-            connection.executemany("DELETE FROM host_state WHERE number = ?", self._forgotten)
-        if self._highest_forgotten is not None:
-            connection.execute("UPDATE self SET highest_forgotten = ?", (self._highest_forgotten,))
+            HOST.delete(connection, HOST.by_key, self._forgotten)
+            HOST_STATE.delete(connection, HOST_STATE.by_key, self._forgotten)
         if self._host_states:
             write_host_states(connection, self._host_states.values())
         if self._duplicates:
@@ -213,17 +186,12 @@ class Batch:
         if self._held:
             self._write_held(connection)
         if self._hosts:
-            connection.executemany(PUT_HOST, [host_columns(entry) for entry in self._hosts.values()])
+            HOST.put(connection, map(host_columns, self._hosts.values()))
         if self._values:
             write_values(connection, self._values)
         for write_all, writes in self._lists.items():
             write_all(connection, writes)
-        for slot, counters in self._streams.items():
-            connection.execute(PUT_STREAM, (slot, *counters))
-        if self._last_position or self._hlc or self._starts is not None:
-            connection.execute(PUT_SELF, (self._last_position, self._hlc, self._starts))
-        if self._clock_lag is not None:
-            connection.execute("UPDATE self SET clock_lag = ?", (self._clock_lag,))
+        self._write_counters(connection)
 
     def has_messages(self) -> bool:
         """Return whether the writes add a message from a host to the log."""
@@ -237,51 +205,42 @@ class Batch:
         """Return the floors that the writes raise, by origin slot."""
         return {slot: counters[2] for slot, counters in self._streams.items() if counters[2]}
 
-    def _write_bodies(self, connection: sqlite3.Connection) -> None:
+    def _write_counters(self, connection: Connection) -> None:
+        for slot, counters in self._streams.items():
+            if stored := STREAM.get(connection, slot):
+                STREAM.update(connection, [(slot, *map(max, counters, stored[1:]))])
+            else:
+                STREAM.insert(connection, [(slot, *counters)])
+        if self._last_position or self._hlc or self._own:
+            own = load_own(connection)
+            last_position, hlc = max(own.last_position, self._last_position), max(own.hlc, self._hlc)
+            SELF.update(connection, [own._replace(last_position=last_position, hlc=hlc, **self._own)])
+
+    def _write_positions(self, connection: Connection) -> None:
+        for key, position in self._placed.items():
+            row = find_row(connection, MESSAGE, key)
+            if row is None:
+                raise InvariantError(f"message {message_id(key)} is delivered but not in the log")
+            MESSAGE.update(connection, [(key, position, *row[2:])])
+
+    def _write_bodies(self, connection: Connection) -> None:
         """Complete header-only entries wherever they are. The body of an entry that has been deleted is ignored."""
         for key, item in self._bodies.items():
-            checksum, _ = item_columns(item)
-            for table in ENTRY_TABLES:
-                found = connection.execute(f"SELECT checksum FROM {table} WHERE id = ?", (key,)).fetchone()
-                if found is None or found[0] == checksum:
+            for table in (MESSAGE, BACKLOG):  # an archived entry is in both until its `message` row is deleted
+                row = find_row(connection, table, key)
+                if row is None or row[-1] == item:
                     continue
-                if found[0] != -len(item):
+                if row[-3] != -len(item):
                     raise InvariantError(f"the body of message {message_id(key)} does not match its stored entry")
-                connection.execute(f"UPDATE {table} SET checksum = ?, item = ? WHERE id = ?", (checksum, item, key))
+                table.update(connection, [row[:-3] + item_columns(item)])
 
-    def _write_records(self, connection: sqlite3.Connection) -> None:
-        for key, image in self._records.items():
-            if image is None:
-                connection.execute(f"DELETE FROM record WHERE {KEY}", record_key(key))
-            else:
-                connection.execute(PUT_RECORD, record_columns(image))
+    def _write_records(self, connection: Connection) -> None:
+        rows = {record_key(key): record_columns(image) if image else None for key, image in self._records.items()}
+        RECORD.change(connection, rows)
 
-    def _write_held(self, connection: sqlite3.Connection) -> None:
-        for key, held in self._held.items():
-            if held is None:
-                connection.execute(f"DELETE FROM held WHERE {KEY}", record_key(key))
-            else:
-                origin, image = held
-                connection.execute(PUT_HELD, (origin, *record_columns(image)))
-
-    def _write_items(self, connection: sqlite3.Connection) -> None:
-        dropped = []
-        supplied = []
-        copied = []
-        for (slot, n), item in self._items.items():
-            key = message_key(slot, n)
-            if item is None:
-                dropped.append((key,))
-            elif item.item is None:
-                copied.append((key,))
-            else:
-                supplied.append((key, *item_columns(item.item)))
-        connection.executemany("DELETE FROM spool_item WHERE id = ?", dropped)
-        connection.executemany(PUT_ITEM, supplied)
-        if sum(connection.executemany(statement, copied).rowcount for statement in COPY_ITEM) < len(copied):
-            for key_only in copied:
-                found = connection.execute("SELECT 1 FROM spool_item WHERE id = ?", key_only).fetchone()
-                ensure(found, "a spooled message has no payload in the write, the log, the backlog or the spool")
+    def _write_held(self, connection: Connection) -> None:
+        rows = {record_key(key): held and (*record_columns(held[1]), held[0]) for key, held in self._held.items()}
+        HELD.change(connection, rows)
 
     def _stream(self, slot: int) -> list[int]:
         return self._streams.setdefault(slot, [0, 0, 0, 0])
@@ -308,7 +267,7 @@ class Batch:
         if columns is None:
             self._bodies[key] = write.item
         else:
-            columns[-2:] = item_columns(write.item)
+            self._rows[key] = columns[:-3] + item_columns(write.item)
 
     def _place_row(self, write: PlaceRow) -> None:
         key = message_key(write.slot, write.n)
@@ -316,7 +275,7 @@ class Batch:
         if columns is None:
             self._placed[key] = write.position
         else:
-            columns[1] = write.position
+            self._rows[key] = key, write.position, *columns[2:]
         counters = self._stream(write.slot)
         counters[1] = max(counters[1], write.n)
         self._last_position = max(self._last_position, write.position)
@@ -399,16 +358,16 @@ class Batch:
         self._forgotten.append((write.number,))
 
     def _put_highest_forgotten(self, write: PutHighestForgotten) -> None:
-        self._highest_forgotten = write.number
+        self._own["highest_forgotten"] = write.number
 
     def _put_start(self, write: PutStart) -> None:
-        self._starts = write.starts
+        self._own["starts"] = write.starts
 
     def _put_clock(self, write: PutClock) -> None:
         self._hlc = max(self._hlc, write.hlc)
 
     def _put_clock_lag(self, write: PutClockLag) -> None:
-        self._clock_lag = write.lag
+        self._own["clock_lag"] = write.lag
 
     def _group_write(self, write: GroupWrite) -> None:
         self._lists.setdefault(write_group, []).append(write)
@@ -476,10 +435,3 @@ ADD_WRITE: Final[dict[type, Callable[[Batch, Any], None]]] = {
     DropTail: Batch._tail_write,
 }
 """The method that adds each type of write to a batch. A missing type is a bug and raises KeyError."""
-
-
-def _change_each(connection: sqlite3.Connection, statement: str, rows: Sequence[tuple[Any, ...]]) -> None:
-    """Execute an UPDATE for each parameter tuple. Raises InvariantError unless each one changes a row."""
-    changed = connection.executemany(statement, rows).rowcount
-    if changed != len(rows):
-        raise InvariantError(f"{changed} rows instead of {len(rows)} changed by: {statement}")

@@ -1,42 +1,53 @@
-"""Row checksums, which are needed because SQLite does not detect a flipped bit inside a value."""
+"""The checksum of a row. SQLite checks the structure of its file, but does not detect a flipped bit inside a value."""
 
 from __future__ import annotations
 
-import json
-import sqlite3
-import zlib
-from collections.abc import Iterator
+import struct
+from collections.abc import Callable, Iterable, Sequence
+from itertools import starmap
+from operator import itemgetter
 from typing import Any, Final
+from zlib import crc32
 
-_ENCODER: Final = json.JSONEncoder(default=lambda content: [content.hex()], check_circular=False)
+Values = tuple[Any, ...]
+"""The values of one row."""
 
-
-def with_checksum(*columns: Any) -> tuple[Any, ...]:
-    """Return the columns followed by the CRC-32 of their JSON form, which distinguishes their types."""
-    return *columns, zlib.crc32(_ENCODER.encode(columns).encode())
-
-
-def corrupt(table: str, key: object) -> ValueError:
-    """Return the error for a row whose checksum is wrong."""
-    return ValueError(f"row {key!r} of {table} is corrupt: its checksum is wrong")
+INTEGER: Final = "INTEGER NOT NULL"
+BLOB: Final = "BLOB NOT NULL"
 
 
-def select_verified(
-    connection: sqlite3.Connection, table: str, names: str, rest: str = "", parameters: tuple[Any, ...] = ()
-) -> Iterator[tuple[Any, ...]]:
-    """Yield the verified rows of a table, without their `checksum` column.
+class RowChecksum:
+    """The CRC-32 of rows with given column types.
 
-    Args:
-        connection: The database.
-        table: The name of the table.
-        names: All columns that the checksum covers, separated by commas.
-        rest: The clauses that follow the table name in the query.
-        parameters: The values of the placeholders in `rest`.
-
-    Raises:
-        ValueError: A checksum is wrong.
+    It covers the mandatory integers (8 bytes each, little-endian), then the mandatory blobs, and then the `ascii` form
+    of a tuple with the other values. This is part of the store's format.
     """
-    for row in connection.execute(f"SELECT {names}, checksum FROM {table} {rest}", parameters):
-        if with_checksum(*row[:-1]) != row:
-            raise corrupt(table, row[0])
-        yield row[:-1]
+
+    def __init__(self, types: Sequence[str]) -> None:
+        integers = [index for index, kind in enumerate(types) if kind == INTEGER]
+        others = [index for index, kind in enumerate(types) if kind not in (INTEGER, BLOB)]
+        self._pack = struct.Struct(f"<{len(integers)}q").pack
+        self._integers = _tuple_getter(integers)
+        self._blobs = [itemgetter(index) for index, kind in enumerate(types) if kind == BLOB]
+        self._others = _tuple_getter(others) if others else None
+
+    def of(self, rows: Sequence[Values]) -> list[int]:
+        """Return the checksum of each row. Raises TypeError or struct.error if a value has the wrong type."""
+        # Chained maps, because a loop in Python would take twice as long for every message.
+        sums: Iterable[int] = map(crc32, starmap(self._pack, map(self._integers, rows)))
+        for blob in self._blobs:
+            sums = map(crc32, map(blob, rows), sums)
+        if self._others:
+            sums = map(crc32, map(str.encode, map(ascii, map(self._others, rows))), sums)
+        return list(sums)
+
+
+def _tuple_getter(indexes: list[int]) -> Callable[[Values], Any]:
+    """Return an `itemgetter` whose result is a tuple, even for fewer than two indexes."""
+    if len(indexes) > 1:
+        return itemgetter(*indexes)
+    return itemgetter(slice(indexes[0], indexes[0] + 1) if indexes else slice(0))
+
+
+class Corrupt(ValueError):
+    """A check has shown that the store does not hold what was written."""

@@ -7,11 +7,12 @@ of that size, for which a full disk has no space. The deletion follows over the 
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Mapping
 from typing import Final
 
 from roamcast.mss_station.store.columns import message_id, message_key
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.tables import STREAM
 
 REMOVE_ROWS_MAX: Final = 1000
 """Rows deleted per transaction, in about 2 ms. A tick accepts at most 512, so deletion keeps up."""
@@ -22,11 +23,11 @@ REMOVE_ROWS: Final = "DELETE FROM message WHERE id BETWEEN ? AND ?"
 class RowCollector:
     """The committed floor of each origin, and the number up to which its rows have been deleted."""
 
-    def __init__(self, connection: sqlite3.Connection) -> None:
+    def __init__(self, connection: Connection) -> None:
         """Read from the database how far deletion has progressed."""
         self._floors: dict[int, int] = {}
         self._deleted: dict[int, int] = {}
-        for slot, floor in connection.execute("SELECT slot, floor FROM stream ORDER BY slot").fetchall():
+        for slot, _, _, floor, _ in STREAM.all(connection):
             keys = (message_key(slot, 0), message_key(slot, floor))
             first = connection.execute("SELECT min(id) FROM message WHERE id BETWEEN ? AND ?", keys).fetchone()[0]
             self._floors[slot] = floor
@@ -36,7 +37,7 @@ class RowCollector:
         """Return whether the table still has rows at or below their floor."""
         return self._deleted != self._floors
 
-    def remove(self, connection: sqlite3.Connection, floors: Mapping[int, int]) -> dict[int, int]:
+    def remove(self, connection: Connection, floors: Mapping[int, int]) -> dict[int, int]:
         """Delete up to REMOVE_ROWS_MAX rows inside the caller's transaction, which also raises `floors`.
 
         Returns:

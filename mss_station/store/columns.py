@@ -16,32 +16,15 @@ from typing import Any, Final
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.rows import Kind, MessageId, Row, Vector
 from roamcast.middleware.model.writes import HostEntry, Legacy, RecordImage, RecordKey
+from roamcast.mss_station.store.checksums import Corrupt
 
 NUMBER_BITS: Final = 40
 NUMBER_MASK: Final = (1 << NUMBER_BITS) - 1
 SLOT_MAX: Final = (1 << 63 - NUMBER_BITS) - 1
 UNSIGNED_MASK: Final = (1 << 64) - 1
 
-ROW_COLUMNS: Final = (
-    "id, position, hlc, kind, host, incarnation, number, taken_epoch, taken_position, addressee, stamp, timestamp,"
-    " expires"
-)
-ITEM_COLUMNS: Final = "checksum, item"
-HEADER_COLUMNS: Final = f"{ROW_COLUMNS}, length(item), checksum"
-"""The columns that `row` decodes. SQLite finds the length of a blob without reading it."""
-RECORD_COLUMNS: Final = (
-    "host, incarnation, arr, last_epoch, session_epoch, highest_epoch, base, base_cursor, sent, past, moved_slot,"
-    " moved_epoch, joining, gap, tokens, ephemeral, away_since, shift, legacy"
-)
-HOST_COLUMNS: Final = "number, incarnation, stamp_order, stamp_slot, stamp_n, gone, replaced, taken"
-
 KINDS: Final = {int(kind): kind for kind in Kind}
 _STAMP_PAIR: Final = struct.Struct("<IQ")
-
-
-def placeholders(names: str) -> str:
-    """Return one SQL placeholder for each of the comma-separated column names."""
-    return ",".join("?" * (names.count(",") + 1))
 
 
 def message_key(slot: int, n: int) -> int:
@@ -99,8 +82,8 @@ def stamp(blob: bytes) -> tuple[tuple[int, int], ...]:
     return () if blob == b"" else tuple(_STAMP_PAIR.iter_unpack(blob))
 
 
-def row_columns(entry: Row, position: int | None) -> list[int | bytes | None]:
-    """Return ROW_COLUMNS and ITEM_COLUMNS for a log entry.
+def row_columns(entry: Row, position: int | None) -> tuple[Any, ...]:
+    """Return the row of `message` for a log entry, followed by its payload.
 
     Raises:
         InvariantError: The entry lacks its payload without being header-only, or its id does not fit the key.
@@ -109,7 +92,7 @@ def row_columns(entry: Row, position: int | None) -> list[int | bytes | None]:
     if (payload is None and not entry.lean) or not (0 < n <= NUMBER_MASK and 0 <= slot <= SLOT_MAX):
         raise InvariantError(f"log entry {slot, n} has no payload, or its id does not fit the key")
     taken_epoch, taken_position = entry.sender_cursor
-    return [
+    return (
         slot << NUMBER_BITS | n,
         position,
         entry.hlc,
@@ -124,20 +107,21 @@ def row_columns(entry: Row, position: int | None) -> list[int | bytes | None]:
         entry.timestamp,
         entry.expires,
         -entry.size if payload is None else zlib.crc32(payload),
+        len(payload or b""),
         payload or b"",
-    ]
+    )
 
 
-def row(columns: tuple[Any, ...]) -> Row:
-    """Decode a log entry from HEADER_COLUMNS. The payload is not loaded.
+def row(key: int, position: int | None, header: tuple[Any, ...]) -> Row:
+    """Decode a log entry without its payload. `header` has the columns from `hlc` to the payload's length.
 
-    A negative checksum marks a header-only entry, and is the negated size of the payload at other stations.
+    A negative `item_checksum` marks a header-only entry, and is the negated size of the payload at other stations.
     """
-    key, position, hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, *times, size, crc = columns
+    hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, timestamp, expires, crc, size = header
     slot, n = key >> NUMBER_BITS, key & NUMBER_MASK
     lean = crc < 0
     if lean and size:
-        raise ValueError(f"message ({slot}, {n}) is marked as header-only but has a payload")
+        raise Corrupt(f"message ({slot}, {n}) is marked as header-only but has a payload")
     return Row(  # positional arguments, because this runs for every entry that is read
         slot,
         n,
@@ -149,34 +133,32 @@ def row(columns: tuple[Any, ...]) -> Row:
         number,
         (epoch, cursor),
         addressee,
-        None if lean or size else item(slot, n, crc, b""),
+        None if lean or size else item(key, crc, b""),
         -crc if lean else size,
         position,
         lean,
         None,
-        *times,
+        timestamp,
+        expires,
     )
 
 
-def item_columns(item: bytes) -> tuple[int, bytes]:
-    """Return ITEM_COLUMNS for a payload."""
-    return zlib.crc32(item), item
+def item_columns(item: bytes) -> tuple[int, int, bytes]:
+    """Return the last values of a row with a payload: its checksum, its length and itself."""
+    return zlib.crc32(item), len(item), item
 
 
-def item(slot: int, n: int, checksum: int, content: bytes) -> bytes:
-    """Return the payload of message (slot, n) from ITEM_COLUMNS. Raises ValueError if the checksum is wrong."""
-    if type(content) is not bytes or zlib.crc32(content) != checksum:
-        raise ValueError(f"the payload of message ({slot}, {n}) is corrupt: its checksum is wrong")
-    return content
-
-
-def item_unread(slot: int, n: int, size: int, checksum: int) -> bytes | None:
-    """Return the in-memory form of a payload that is not loaded: None, or b"" if empty. Raises as `item`."""
-    return None if size else item(slot, n, checksum, b"")
+def item(key: int, checksum: int, content: bytes) -> bytes | None:
+    """Return the payload of a message, or None if it is header-only. Raises ValueError if the checksum is wrong."""
+    if type(content) is bytes and zlib.crc32(content) == checksum:
+        return content
+    if checksum < 0 and content == b"":
+        return None
+    raise Corrupt(f"the payload of message {message_id(key)} is corrupt: its checksum is wrong")
 
 
 def record_columns(image: RecordImage) -> tuple[Any, ...]:
-    """Return RECORD_COLUMNS for a custody record."""
+    """Return the row of `record` for a custody record."""
     return (
         *record_key(image.key),
         image.last_epoch,
@@ -206,7 +188,7 @@ class Interned(dict[Any, Any]):
 
 
 def record_image(columns: Sequence[Any], shared: Interned) -> RecordImage:
-    """Decode a custody record from RECORD_COLUMNS."""
+    """Decode a custody record from its row."""
     host, incarnation, arrival_epoch, last_epoch, session_epoch, highest_epoch, base, base_cursor, *rest = columns
     sent, past, moved_slot, moved_epoch, join, gap, tokens, ephemeral, away_since, shift, legacy = rest
     return RecordImage(
@@ -246,13 +228,13 @@ def extensions(pairs: Sequence[Sequence[str]]) -> tuple[tuple[str, bytes], ...]:
 
 
 def host_columns(entry: HostEntry) -> tuple[Any, ...]:
-    """Return HOST_COLUMNS for a host's membership entry."""
+    """Return the row of `host` for a host's membership entry."""
     taken = vector_blob(tuple(chain.from_iterable(entry.collected)))
     return entry.number, signed(entry.incarnation), *entry.stamp, entry.gone, vector_blob(entry.replaced), taken
 
 
 def host_entry(columns: tuple[Any, ...], shared: Interned) -> HostEntry:
-    """Decode a host's membership entry from HOST_COLUMNS."""
+    """Decode a host's membership entry from its row."""
     number, incarnation, order, slot, n, gone, replaced, taken = columns
     ends = vector(taken)
     return HostEntry(

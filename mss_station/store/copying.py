@@ -7,27 +7,29 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from roamcast.mss_station.store import opening
+from roamcast.mss_station.store import opening, tables
 from roamcast.mss_station.store.columns import signed
 from roamcast.mss_station.store.failures import translate_errors
 from roamcast.mss_station.store.opening import STORE_NAME, StationIdentity
+from roamcast.mss_station.store.own_row import change_own
+from roamcast.mss_station.store.verification import verify
 from roamcast.transport.durable_files import open_private
 
 OWN_TABLES: Final = (
-    "invitation",
-    "log_tail",
-    "mail_acked",
-    "mail_count",
-    "mail_held",
-    "mail_out",
-    "mail_record",
-    "mail_retired",
+    tables.INVITATION,
+    tables.LOG_TAIL,
+    tables.MAIL_ACKED,
+    tables.MAIL_COUNT,
+    tables.MAIL_HELD,
+    tables.MAIL_OUT,
+    tables.MAIL_RECORD,
+    tables.MAIL_RETIRED,
 )
 """The tables whose content is only valid for the station that wrote it."""
 
 
 def copy_store(source: Path, target: Path) -> None:
-    """Copy one committed state of the store in the directory `source` into the directory `target`, and check it.
+    """Copy one committed state of the store in the directory `source` into the directory `target`, and verify it.
 
     The station may be running. The copy only reads, so it delays no commit.
 
@@ -41,7 +43,8 @@ def copy_store(source: Path, target: Path) -> None:
             os.close(open_private(copy, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
             with closing(opening.connect(copy, "rw")) as destination:
                 connection.backup(destination)
-                opening.check_all_pages(destination, path)
+                destination.has_older_format = connection.has_older_format
+                verify(destination, path)
 
     translate_errors(path, run)
 
@@ -53,10 +56,10 @@ def reassign_store(directory: Path, identity: StationIdentity) -> None:
     def run() -> None:
         with closing(opening.connect_for_writing(path, "power")) as connection:
             connection.execute("BEGIN")
-            row = (identity.station_id, identity.slot, signed(identity.generation))
-            connection.execute("UPDATE self SET station_id = ?, slot = ?, generation = ?, starts = 0", row)
+            generation = signed(identity.generation)
+            change_own(connection, station_id=identity.station_id, slot=identity.slot, generation=generation, starts=0)
             for table in OWN_TABLES:
-                connection.execute(f"DELETE FROM {table}")
+                table.clear(connection)
             connection.execute("COMMIT")
 
     translate_errors(path, run)

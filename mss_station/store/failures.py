@@ -27,6 +27,7 @@ NO_TEXT: Final = "Could not decode to UTF-8"
 
 OTHER_SCHEMA: Final = re.compile(
     r"no such (column|table|index)|table \S+ has (no column|\d+ columns)|ON CONFLICT clause does not match"
+    r"|no query solution|unsupported file format|duplicate column name|(table|index) \S+ already exists"
 )
 """SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
 

@@ -3,48 +3,46 @@
 from __future__ import annotations
 
 import json
-import sqlite3
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any
 
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import DurableState, PutReservation, PutView
-from roamcast.mss_station.store.checksums import select_verified, with_checksum
 from roamcast.mss_station.store.columns import signed, unsigned
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.tables import GROUP_VIEW, INVITATION, RESERVATION
 
 GroupWrite = PutView | PutReservation | PutInvitation | DropInvitation
 
-INVITATION_NAMES: Final = "key, slot, expires, used_generation, used_key"
-PUT_VIEW: Final = "INSERT OR REPLACE INTO group_view (one, content, checksum) VALUES (?,?,?)"
-PUT_RESERVATION: Final = "INSERT OR REPLACE INTO reservation (slot, generation, checksum) VALUES (?,?,?)"
-PUT_INVITATION: Final = f"INSERT OR REPLACE INTO invitation ({INVITATION_NAMES}, checksum) VALUES (?,?,?,?,?,?)"
-DROP_INVITATION: Final = "DELETE FROM invitation WHERE key = ?"
 
-
-def write_group(connection: sqlite3.Connection, writes: Sequence[GroupWrite]) -> None:
+def write_group(connection: Connection, writes: Sequence[GroupWrite]) -> None:
     """Execute membership writes in order, inside the caller's transaction. Raises sqlite3.Error."""
     for write in writes:
         match write:
             case PutView(view):
-                connection.execute(PUT_VIEW, with_checksum(1, _view_text(view)))
+                GROUP_VIEW.put(connection, [(1, _view_text(view))])
             case PutReservation(slot, generation):
-                connection.execute(PUT_RESERVATION, with_checksum(slot, signed(generation)))
+                RESERVATION.put(connection, [(slot, signed(generation))])
             case PutInvitation(invitation):
-                connection.execute(PUT_INVITATION, _invitation_columns(invitation))
+                INVITATION.put(connection, [_invitation_columns(invitation)])
             case DropInvitation(key):
-                connection.execute(DROP_INVITATION, (key,))
+                INVITATION.delete(connection, INVITATION.by_key, [(key,)])
 
 
-def load_group(connection: sqlite3.Connection, state: DurableState) -> None:
+def load_group(connection: Connection, state: DurableState) -> None:
     """Load the membership tables into `state`. Raises sqlite3.Error, or ValueError if they are corrupt."""
-    for _, content in select_verified(connection, "group_view", "one, content"):
-        state.view = _view(content)
-    for slot, generation in select_verified(connection, "reservation", "slot, generation", "ORDER BY slot"):
+    state.view = load_view(connection)
+    for slot, generation in RESERVATION.all(connection):
         state.reserved[slot] = unsigned(generation)
-    for columns in select_verified(connection, "invitation", INVITATION_NAMES, "ORDER BY key"):
+    for columns in INVITATION.all(connection):
         invitation = _invitation(*columns)
         state.invitations.invitations[invitation.key] = invitation
+
+
+def load_view(connection: Connection) -> View | None:
+    """Return the view of the group, or None if the initial one applies. Raises as `load_group`."""
+    return next((_view(content) for _, content in GROUP_VIEW.all(connection)), None)
 
 
 def _view_text(view: View) -> str:
@@ -70,7 +68,7 @@ def _view(text: str) -> View:
 def _invitation_columns(invitation: Invitation) -> tuple[Any, ...]:
     used = invitation.used_by
     by = (None, None) if used is None else (signed(used.generation), used.key)
-    return with_checksum(invitation.key, invitation.slot, invitation.expires, *by)
+    return invitation.key, invitation.slot, invitation.expires, *by
 
 
 def _invitation(key: str, slot: int, expires: int, generation: int | None, used_key: str) -> Invitation:

@@ -1,23 +1,24 @@
 """Loading of the whole replicated configuration, which has several entries for each host.
 
 Most history lines repeat the current entry of their key. SQLite compares the two rows, so that the common columns are
-read and summed once. The checksums of both rows are verified.
+read once. The checksums of both rows are verified.
 """
 
 from __future__ import annotations
 
 import json
-import sqlite3
-from functools import lru_cache
-from json.encoder import encode_basestring_ascii as quoted
+from collections.abc import Callable
+from functools import cache
 from typing import Any, Final
-from zlib import crc32
 
-from roamcast.middleware.model.config_records import Entry, LanImage, Version, has_seen
-from roamcast.mss_station.store.checksums import corrupt
-from roamcast.mss_station.store.lan import ENTRY_NAMES, NEWEST_FIRST, load_incomplete, select_history, version_of
+from roamcast.middleware.model.config_records import Entry, LanImage, has_seen
+from roamcast.mss_station.store.checksums import Values
+from roamcast.mss_station.store.lan import NEWEST_FIRST, load_incomplete, select_history, version_of
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.own_row import load_own
+from roamcast.mss_station.store.tables import LAN_ENTRY, LAN_HISTORY
 
-_NAMES: Final = ENTRY_NAMES.split(", ")
+_NAMES: Final = LAN_ENTRY.columns
 _LINE_REPEATS_ENTRY: Final = " AND ".join(
     [*(f"h.{name} IS e.{name}" for name in _NAMES), "coalesce(lost_time, lost_count, lost_node, lost_boot) IS NULL"]
 )
@@ -36,14 +37,15 @@ OTHER_LINES: Final = (
 entry. A line that cannot be found by its own key is selected too, so that its checksum is verified."""
 
 
-def load_lan(connection: sqlite3.Connection) -> LanImage:
+def load_lan(connection: Connection) -> LanImage:
     """Load the entries, and the part of the history that `LanImage.forget` keeps in memory.
 
     Raises:
         sqlite3.Error, ValueError: The tables are corrupt.
     """
-    image = LanImage(incomplete=load_incomplete(connection))
-    (image.alive,) = connection.execute("SELECT alive FROM self").fetchone()
+    LAN_ENTRY.check_count(connection)
+    LAN_HISTORY.check_count(connection)
+    image = LanImage(incomplete=load_incomplete(connection), alive=load_own(connection).alive)
     _load_entries(connection, image)
     for line in select_history(connection, OTHER_LINES):
         current = image.entries.get(line.entry.key)
@@ -53,38 +55,18 @@ def load_lan(connection: sqlite3.Connection) -> LanImage:
     return image
 
 
-def _load_entries(connection: sqlite3.Connection, image: LanImage) -> None:
-    """Load the entries with the lines that repeat them. Entries share equal versions and sets of holders.
-
-    The text that `with_checksum` sums is put together here, because a JSON encoder takes several times as long.
-    """
-    read_version = lru_cache(maxsize=None, typed=True)(_version_and_text)
-    read_holders = lru_cache(maxsize=None)(lambda text: frozenset(json.loads(text)))
-    for row in connection.execute(ENTRIES):
-        key, value = row[0], row[5]
-        signature, holders, checksum, wall, line_checksum = row[10:]
-        try:
-            version, version_text = read_version(*row[1:5])
-            after, after_text = read_version(*row[6:10])
-            value_text = "null" if value is None else f'["{value.hex()}"]'
-            text = (
-                f'[{quoted(key)}, {version_text}, {value_text}, {after_text}, ["{signature.hex()}"], {quoted(holders)}'
-            )
-        except (AttributeError, TypeError):  # a column has the wrong type
-            raise corrupt("lan_entry", key) from None
-        common = crc32(text.encode())
-        if version is None or crc32(b"]", common) != checksum:
-            raise corrupt("lan_entry", key)
-        image.entries[key] = Entry(key, version, value, after, signature, read_holders(holders))
-        if wall is not None or line_checksum is not None:
-            if crc32(b", %r, null, null, null, null]" % wall, common) != line_checksum:
-                raise corrupt("lan_history", key)
-            if after is None or after < version:
-                image.learned[key] = version.time if wall == version.time else wall  # one integer in place of two
-
-
-def _version_and_text(*columns: Any) -> tuple[Version | None, str]:
-    """Decode the columns of a version, and return their part of the checksum's text too."""
-    time, count, node, boot = columns
-    text = json.dumps(columns)[1:-1] if time is None else f"{time!r}, {count!r}, {quoted(node)}, {boot!r}"
-    return version_of(columns), text
+def _load_entries(connection: Connection, image: LanImage) -> None:
+    """Load the entries with the lines that repeat them. Entries share equal versions and sets of holders."""
+    read_version: Callable[[Values], Any] = cache(version_of)
+    read_holders = cache(lambda text: frozenset(json.loads(text)))
+    for found in LAN_ENTRY.pages(connection, ENTRIES):
+        lines = []
+        for row in found:
+            key, version, after = row[0], read_version(row[1:5]), read_version(row[6:10])
+            signature, holders, _, wall, line_checksum = row[10:]
+            image.entries[key] = Entry(key, version, row[5], after, signature, read_holders(holders))
+            if wall is not None or line_checksum is not None:
+                lines.append((*row[: LAN_ENTRY.width], wall, None, None, None, None, line_checksum))
+                if after is None or after < version:
+                    image.learned[key] = version.time if wall == version.time else wall  # one integer in place of two
+        LAN_HISTORY.verify(connection, lines)

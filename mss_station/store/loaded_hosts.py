@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable
 from typing import Final
 
@@ -10,7 +9,9 @@ from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.writes import DropHost, DropSnapshot, HostEntry, PutHost, PutHostState
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.batch import StoreWrite
+from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.replicated import load_host_states
+from roamcast.mss_station.store.tables import HOST, HOST_STATE
 
 HOSTS_PER_QUERY: Final = 500
 
@@ -25,13 +26,15 @@ class LoadedHosts:
         sqlite3.Error, ValueError, struct.error: The tables cannot be read, or are corrupt.
     """
 
-    def __init__(self, connection: sqlite3.Connection) -> None:
+    def __init__(self, connection: Connection) -> None:
         self.states: dict[int, HostState] = {}
         self.entries: dict[int, HostEntry] = {}
         self.shared = columns.Interned()
         """The values that other rows about these hosts are likely to repeat."""
         self._connection = connection
         self._stale: set[int] = set()
+        HOST.check_count(connection)
+        HOST_STATE.check_count(connection)
         self._read("")
 
     def invalidate(self, writes: Iterable[StoreWrite]) -> None:
@@ -64,7 +67,6 @@ class LoadedHosts:
         self.states.update(states)
         known = (value for host in states.values() for value in (host.number, host.floor, host.cursor, host.since))
         self.shared.update((value, value) for value in known)
-        query = f"SELECT {columns.HOST_COLUMNS} FROM host {condition} ORDER BY number"
-        for values in self._connection.execute(query, parameters):
+        for values in HOST.select(self._connection, f"{condition} ORDER BY number", parameters):
             entry = columns.host_entry(values, self.shared)
             self.entries[entry.number] = entry

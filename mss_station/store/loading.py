@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
-import sqlite3
 from typing import Final
 
 from roamcast.middleware.model.backlog import Backlog
 from roamcast.middleware.model.rows import CONTROL_KINDS, SpoolItem
 from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
-from roamcast.mss_station.store.group import load_group
+from roamcast.mss_station.store.checksums import Corrupt
+from roamcast.mss_station.store.group import load_group, load_view
 from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loaded_hosts import LoadedHosts
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.own_row import load_own
+from roamcast.mss_station.store.payloads import find_payload
 from roamcast.mss_station.store.postponed import load_postponed
 from roamcast.mss_station.store.replicated import load_duplicates
 from roamcast.mss_station.store.retained import load_values
+from roamcast.mss_station.store.tables import HELD, MESSAGE, RECORD, SPOOL, SPOOL_ITEM, STREAM
 
-SELECT_ROWS: Final = f"SELECT {columns.HEADER_COLUMNS} FROM message WHERE id BETWEEN ? AND ? ORDER BY id"
-ROW_ITEM: Final = f"SELECT {columns.ITEM_COLUMNS} FROM message WHERE id = ?"
+ABOVE_FLOOR: Final = "WHERE id > ? AND id <= ?"
+COUNT_ROWS: Final = f"SELECT count(*) FROM message {ABOVE_FLOOR}"
 
 
 def load_state(
-    connection: sqlite3.Connection, backlog: Backlog, *, with_lan: bool = True, hosts: LoadedHosts | None = None
+    connection: Connection, backlog: Backlog, *, with_lan: bool = True, hosts: LoadedHosts | None = None
 ) -> DurableState:
     """Load everything except the backlog and payloads: entries have their size, and `item` is None.
 
@@ -32,37 +36,32 @@ def load_state(
         sqlite3.Error, ValueError, struct.error: The store is corrupt.
     """
     state = DurableState(backlog=backlog)
-    state.starts, state.last_position, state.hlc, state.clock_lag, state.highest_forgotten = connection.execute(
-        "SELECT starts, last_position, hlc, clock_lag, highest_forgotten FROM self"
-    ).fetchone()
-    for slot, *counters in connection.execute("SELECT slot, stored, delivered, floor, settled FROM stream"):
-        state.streams[slot] = Stream(*counters)
-    for slot, stream in sorted(state.streams.items()):
-        keys = (columns.message_key(slot, stream.floor + 1), columns.message_key(slot, columns.NUMBER_MASK))
-        for values in connection.execute(SELECT_ROWS, keys):
-            row = columns.row(values)
+    own = load_own(connection)
+    state.starts, state.last_position, state.hlc = own.starts, own.last_position, own.hlc
+    state.clock_lag, state.highest_forgotten = own.clock_lag, own.highest_forgotten
+    state.streams = {slot: Stream(*counters) for slot, *counters in STREAM.all(connection)}
+    check_log(connection)
+    for slot, stream in state.streams.items():
+        for values in MESSAGE.select(connection, f"{ABOVE_FLOOR} ORDER BY id", _above_floor(slot, stream.floor)):
+            row = columns.row(values[0], values[1], values[2:])
             if row.position is None and row.kind in CONTROL_KINDS:
-                row.item = columns.item(slot, row.n, *connection.execute(ROW_ITEM, values[:1]).fetchone())
+                row.item = find_payload(connection, values[0], [MESSAGE])
             state.rows[row.id] = row
     hosts = hosts or LoadedHosts(connection)
     hosts.refresh()
     state.host_states, state.hosts, shared = dict(hosts.states), dict(hosts.entries), hosts.shared
-    for values in connection.execute(f"SELECT {columns.RECORD_COLUMNS} FROM record ORDER BY host, incarnation, arr"):
+    for values in RECORD.all(connection):
         image = columns.record_image(values, shared)
         state.records[image.key] = image
-    for origin, *rest in connection.execute(
-        f"SELECT origin, {columns.RECORD_COLUMNS} FROM held ORDER BY host, incarnation, arr"
-    ):
+    for *rest, origin in HELD.all(connection):
         image = columns.record_image(rest, shared)
         state.held[image.key] = origin, image
-    for host, incarnation, arrival_epoch, pos, message, topic, sub in connection.execute(
-        "SELECT host, incarnation, arr, pos, message, topic, sub FROM spool ORDER BY host, incarnation, arr, pos"
-    ):
+    for host, incarnation, arrival_epoch, pos, message, topic, sub in SPOOL.all(connection):
         entries = state.spools.setdefault((host, columns.unsigned(incarnation), arrival_epoch), [])
         entries.append((pos, *columns.message_id(message), topic, columns.message_id(sub)))
-    for key, size, checksum in connection.execute("SELECT id, length(item), checksum FROM spool_item ORDER BY id"):
+    for key, checksum, size in SPOOL_ITEM.all(connection):
         slot, n = columns.message_id(key)
-        state.items[slot, n] = SpoolItem(slot, n, columns.item_unread(slot, n, size, checksum), size)
+        state.items[slot, n] = SpoolItem(slot, n, None if size else columns.item(key, checksum, b""), size)
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)
@@ -70,3 +69,18 @@ def load_state(
     if with_lan:
         state.lan = load_lan(connection)
     return state
+
+
+def check_log(connection: Connection) -> None:
+    """Check that the log has as many entries as the counters say. Raises as `load_state`."""
+    view = load_view(connection)
+    if view is not None and view.sponsor:
+        return  # the counters of a joining station are valid only when its snapshot is complete
+    for slot, stored, _, floor, _ in STREAM.all(connection):
+        (count,) = connection.execute(COUNT_ROWS, _above_floor(slot, floor)).fetchone()
+        if count < stored - floor:
+            raise Corrupt(f"the log has {count} messages of slot {slot} instead of {stored - floor}")
+
+
+def _above_floor(slot: int, floor: int) -> tuple[int, int]:
+    return columns.message_key(slot, floor), columns.message_key(slot, columns.NUMBER_MASK)

@@ -49,6 +49,9 @@ os.register_at_fork(after_in_child=_renew_mutex)
 class Connection(sqlite3.Connection):
     """A connection whose locks `read_header` respects."""
 
+    has_older_format = False
+    """Whether the store has yet to be migrated."""
+
     def register(self, path: Path) -> None:
         """Record that the connection uses `path`. Call this before the first statement, which takes the locks."""
         with _mutex, suppress(OSError):  # without the file, `read_header` cannot open it either

@@ -1,6 +1,7 @@
-"""The current store format, and the conversion of older stores to it in one transaction.
+"""The conversion of older stores to the current format, in one transaction.
 
-No step rewrites messages or their payloads, so a migration needs little time and disk space.
+No step reads or rewrites the backlog, so its size does not affect the time and disk space that a migration needs.
+Steps create tables in their current form, so later steps add only the columns that are missing.
 """
 
 from __future__ import annotations
@@ -9,22 +10,20 @@ import json
 import re
 import sqlite3
 from collections.abc import Callable
-from importlib.resources import files
 from typing import Final
 
-from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, Legacy, PutUnexplained, RecordImage
-from roamcast.mss_station.store import columns
-from roamcast.mss_station.store.batch import PUT_HELD, PUT_RECORD
-from roamcast.mss_station.store.checksums import select_verified, with_checksum
-from roamcast.mss_station.store.group import PUT_VIEW
-from roamcast.mss_station.store.postponed import write_postponed
-from roamcast.mss_station.store.spools import KEY
+from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, Legacy, RecordImage
+from roamcast.mss_station.store import columns, inventory, tables
+from roamcast.mss_station.store.checksums import INTEGER
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.older_checksums import json_checksum
+from roamcast.mss_station.store.own_row import change_own
+from roamcast.mss_station.store.schema import DEFINITIONS, SCHEMA_VERSION, column_types, schema_checksum, stored_columns
+from roamcast.mss_station.store.spools import OF_RECORD
+from roamcast.mss_station.store.table import ROWS_PER_FETCH, Table
 
-SCHEMA_VERSION: Final = 8
-SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 
-
-def migrate(connection: sqlite3.Connection) -> None:
+def migrate(connection: Connection) -> None:
     """Convert an older store to the current format. After an error, the caller must close the connection.
 
     Raises:
@@ -35,34 +34,45 @@ def migrate(connection: sqlite3.Connection) -> None:
     if version == SCHEMA_VERSION:
         return
     connection.execute("BEGIN IMMEDIATE")
+    connection.has_older_format = True
+    _create(connection, "row_count")  # `Table` needs it in every step
     for step in range(version, SCHEMA_VERSION):
         OLDER_VERSIONS[step](connection)
+    connection.has_older_format = False
+    change_own(connection, schema_checksum=schema_checksum(connection))
     connection.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
     connection.execute("COMMIT")
 
 
-def _create(connection: sqlite3.Connection, names: str) -> None:
+def _create(connection: Connection, names: str) -> None:
     """Create the tables and indexes of schema.sql whose names match the regular expression `names`."""
-    pattern = rf"^CREATE (?:TABLE|INDEX|UNIQUE INDEX) (?:{names}) [^;]*;"
-    for statement in re.findall(pattern, re.sub("--.*", "", SCHEMA), re.MULTILINE):
-        connection.execute(statement)
+    for name, statement in DEFINITIONS.items():
+        if re.fullmatch(names, name):
+            connection.execute(statement)
 
 
-def _from_1(connection: sqlite3.Connection) -> None:
+def _add_column(connection: Connection, table: str, column: str) -> None:
+    """Add an integer column of schema.sql, unless the table has it."""
+    if column not in stored_columns(connection, table):
+        kind = column_types(table)[column]
+        connection.execute(f"ALTER TABLE {table} ADD COLUMN {column} {kind}{' DEFAULT 0' if kind == INTEGER else ''}")
+
+
+def _from_1(connection: Connection) -> None:
     _create(connection, "log_tail")
 
 
-def _from_2(connection: sqlite3.Connection) -> None:
+def _from_2(connection: Connection) -> None:
     connection.execute("DELETE FROM log_tail")  # the encoding changed; no release wrote format 2 events
 
 
-def _from_3(connection: sqlite3.Connection) -> None:
+def _from_3(connection: Connection) -> None:
     connection.execute("ALTER TABLE spool ADD COLUMN topic INTEGER NOT NULL DEFAULT 0")
     connection.execute("ALTER TABLE spool ADD COLUMN sub INTEGER NOT NULL DEFAULT 0")
     _create(connection, r"last_value|mail_\w+")
 
 
-def _from_4(connection: sqlite3.Connection) -> None:
+def _from_4(connection: Connection) -> None:
     """Add the backlog and the replicated tables, which start empty, and convert the custody records and the view."""
     cursor = connection.cursor()
     cursor.row_factory = lambda source, values: sqlite3.Row(source, values)
@@ -80,20 +90,20 @@ def _from_4(connection: sqlite3.Connection) -> None:
     connection.execute("ALTER TABLE stream ADD COLUMN settled INTEGER NOT NULL DEFAULT 0")
     connection.execute("UPDATE stream SET settled = floor")
 
-    for one, content in list(select_verified(connection, "group_view", "one, content")):
+    for one, content in list(tables.GROUP_VIEW.select(connection)):
         members, closed, final, released, _dropped, *rest = json.loads(content)
         successors = [[slot, successor] for slot, successor, _hold in closed]
-        connection.execute(PUT_VIEW, with_checksum(one, json.dumps([members, successors, final, released, *rest])))
+        text = json.dumps([members, successors, final, released, *rest])
+        connection.execute("UPDATE group_view SET content = ?, checksum = ?", (text, json_checksum((one, text))))
 
 
-def _from_5(connection: sqlite3.Connection) -> None:
-    for table in ("message", "backlog"):  # the step from format 4 creates the backlog with the column
-        if not connection.execute("SELECT 1 FROM pragma_table_info(?) WHERE name = 'expires'", (table,)).fetchone():
-            connection.execute(f"ALTER TABLE {table} ADD COLUMN expires INTEGER NOT NULL DEFAULT 0")
+def _from_5(connection: Connection) -> None:
+    _add_column(connection, "message", "expires")
+    _add_column(connection, "backlog", "expires")
     connection.execute("ALTER TABLE self ADD COLUMN clock_lag INTEGER NOT NULL DEFAULT 0")
 
 
-def _from_6(connection: sqlite3.Connection) -> None:
+def _from_6(connection: Connection) -> None:
     """Add the partial transfers, and the highest number of a forgotten host.
 
     A station that has joined, but has never been up to date, is in its first transfer. The exception is one that has
@@ -107,24 +117,56 @@ def _from_6(connection: sqlite3.Connection) -> None:
     )
 
 
-def _from_7(connection: sqlite3.Connection) -> None:
+def _from_7(connection: Connection) -> None:
     """Add the drafts of topics, and the unexplained subscriptions, which format 7 stored as partial transfers."""
     _create(connection, "unexplained|topic_draft")
     if connection.execute("SELECT incomplete FROM self").fetchone()[0]:
-        write_postponed(connection, [PutUnexplained(UNREVIEWED)])
+        connection.execute("INSERT INTO unexplained VALUES (?,?,?,?)", (*UNREVIEWED, json_checksum(UNREVIEWED)))
 
 
-def _convert_records(connection: sqlite3.Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:
+def _from_8(connection: Connection) -> None:
+    """Give every row outside the backlog a checksum of the one kind, and start the counts and the inventory."""
+    _create(connection, "inventory")
+    _add_column(connection, "self", "schema_checksum")
+    for table in tables.ALL:
+        if table.has_payload and "item_checksum" not in stored_columns(connection, table.name):
+            connection.execute(f"ALTER TABLE {table.name} RENAME COLUMN checksum TO item_checksum")
+        _add_column(connection, table.name, "checksum")
+        if missing := set(column_types(table.name)) - stored_columns(connection, table.name):
+            raise ValueError(f"the table {table.name} lacks the column {min(missing)}")
+        if not table.has_older_rows:
+            _renew_checksums(connection, table)
+        table.start_count(connection)
+    spooled = [key for (key,) in connection.execute("SELECT id FROM spool_item")]
+    inventory.add(connection, {(inventory.SPOOLED, 0): spooled})
+
+
+def _renew_checksums(connection: Connection, table: Table) -> None:
+    """Replace the checksums of a table's rows. The older ones are verified, so that no damage is made valid."""
+    width = len(table.key)
+    key = ", ".join(table.key)
+    page = f"ORDER BY {key} LIMIT {ROWS_PER_FETCH}"
+    rows = list(table.select(connection, page))
+    while rows:
+        changes = [(checksum, *row[:width]) for checksum, row in zip(table.checksums(rows), rows, strict=True)]
+        connection.executemany(f"UPDATE {table.name} SET checksum = ? {table.by_key}", changes)
+        last = rows[-1][:width]
+        rows = list(table.select(connection, f"WHERE ({key}) > ({','.join('?' * width)}) {page}", last))
+        if rows and rows[-1][:width] <= last:
+            raise ValueError(f"the table {table.name} is out of order")
+
+
+def _convert_records(connection: Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:
     """Store the records of format 4 again. One in the state 'done' is deleted: the next station has its spool."""
     for old in records:
         if old["state"] != "done":
-            connection.execute(PUT_RECORD, columns.record_columns(_record(old)))
+            tables.RECORD.insert(connection, [columns.record_columns(_record(old))])
     for old in held:
         if old["state"] != "done":
-            connection.execute(PUT_HELD, (old["origin"], *columns.record_columns(_record(old))))
+            tables.HELD.insert(connection, [(*columns.record_columns(_record(old)), old["origin"])])
     keys = [((old["host"], old["incarnation"], old["arr"]), old["state"] == "done") for old in records + held]
     deleted = {key for key, done in keys if done} - {key for key, done in keys if not done}
-    connection.executemany(f"DELETE FROM spool WHERE {KEY}", sorted(deleted))
+    connection.executemany(f"DELETE FROM spool {OF_RECORD}", sorted(deleted))
 
 
 def _record(old: sqlite3.Row) -> RecordImage:
@@ -160,7 +202,7 @@ def _record(old: sqlite3.Row) -> RecordImage:
     )
 
 
-OLDER_VERSIONS: Final[dict[int, Callable[[sqlite3.Connection], None]]] = {
+OLDER_VERSIONS: Final[dict[int, Callable[[Connection], None]]] = {
     1: _from_1,
     2: _from_2,
     3: _from_3,
@@ -168,5 +210,6 @@ OLDER_VERSIONS: Final[dict[int, Callable[[sqlite3.Connection], None]]] = {
     5: _from_5,
     6: _from_6,
     7: _from_7,
+    8: _from_8,
 }
 """The function that converts each older format to the next."""

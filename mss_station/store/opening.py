@@ -7,7 +7,7 @@ import os
 import sqlite3
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
@@ -21,14 +21,18 @@ from roamcast.mss_station.errors import (
     StoreUnwritable,
     StoreVersion,
 )
+from roamcast.mss_station.store import tables
 from roamcast.mss_station.store.columns import signed, unsigned
 from roamcast.mss_station.store.failures import damaged, unreadable
 from roamcast.mss_station.store.locks import HEADER_BYTES, Connection, read_header
-from roamcast.mss_station.store.migration import OLDER_VERSIONS, SCHEMA, SCHEMA_VERSION, migrate
+from roamcast.mss_station.store.migration import OLDER_VERSIONS, migrate
+from roamcast.mss_station.store.own_row import OwnRow, load_own
+from roamcast.mss_station.store.schema import SCHEMA, SCHEMA_VERSION, schema_checksum
 from roamcast.mss_station.system.markers import STORE_FILE, repair_remedy
 from roamcast.transport.durable_files import sync_folder
 
 STORE_NAME: Final = STORE_FILE
+MAGIC: Final = b"SQLite format 3\0"
 APPLICATION_ID: Final = 0x526F616D
 """ASCII "Roam". It is in the SQLite header, where `file` and other tools find it."""
 
@@ -37,6 +41,8 @@ WAL_KEPT_BYTES: Final = 8 << 20
 """The size to which a checkpoint shrinks a larger write-ahead log. The reserve must have room for its content."""
 FULL_CHECK_BYTES: Final = 64 << 20
 """The size up to which a store is checked as a whole. In a larger one, the backlog is checked as it is read."""
+INDEX_CHECK_BYTES: Final = 8 << 20
+"""The size up to which the indexes of a store are checked before its migration, which leaves the backlog as it is."""
 
 Durability = Literal["power", "process"]
 """The failure that a committed transaction survives: a power loss, or only a crash of the process."""
@@ -54,7 +60,7 @@ class StationIdentity:
     """The random id of the station's directory, of up to 64 bits, drawn at its creation; not a counter."""
 
 
-def connect(path: Path, mode: Literal["ro", "rw"]) -> sqlite3.Connection:
+def connect(path: Path, mode: Literal["ro", "rw"]) -> Connection:
     """Connect to an existing database file. Raises sqlite3.Error."""
     uri = f"file:{quote(os.fsencode(path.absolute()))}?mode={mode}"
     connection = sqlite3.connect(
@@ -65,7 +71,7 @@ def connect(path: Path, mode: Literal["ro", "rw"]) -> sqlite3.Connection:
     return connection
 
 
-def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connection:
+def connect_for_writing(path: Path, durability: Durability) -> Connection:
     """Return the station's connection, after migrating the store. Raises sqlite3.Error, StoreUnwritable."""
     connection = connect(path, "rw")
     try:
@@ -83,13 +89,13 @@ def connect_for_writing(path: Path, durability: Durability) -> sqlite3.Connectio
     return connection
 
 
-def set_durability(connection: sqlite3.Connection, durability: Durability) -> None:
+def set_durability(connection: Connection, durability: Durability) -> None:
     """Choose when SQLite syncs: at every commit for "power", at checkpoints for "process". Raises sqlite3.Error."""
     connection.execute(f"PRAGMA synchronous = {'FULL' if durability == 'power' else 'NORMAL'}")
 
 
 @contextmanager
-def reading(path: Path) -> Iterator[sqlite3.Connection]:
+def reading(path: Path) -> Iterator[Connection]:
     """Yield a read-only connection to one consistent snapshot of the store. The station may be running.
 
     Raises:
@@ -101,9 +107,9 @@ def reading(path: Path) -> Iterator[sqlite3.Connection]:
     try:
         connection.execute("BEGIN")
         # Check again through SQLite: the write-ahead log may contain a newer header.
-        _examine_format(
-            path, *(connection.execute(f"PRAGMA {name}").fetchone()[0] for name in ("application_id", "user_version"))
-        )
+        application, version = connection.execute("SELECT * FROM pragma_application_id, pragma_user_version").fetchone()
+        _examine_format(path, application, version)
+        connection.has_older_format = version != SCHEMA_VERSION
         yield connection
     finally:
         connection.close()
@@ -119,11 +125,10 @@ def examine(path: Path, identity: StationIdentity) -> None:
         sqlite3.Error: It could not be read.
     """
     with reading(path) as connection:
+        check_schema(connection)
         _check_pages(connection, path)
-        columns = connection.execute("SELECT station_id, slot, generation FROM self").fetchone()
-        if columns is None:
-            raise damaged(path, "it has no station identity")
-        found = StationIdentity(columns[0], columns[1], unsigned(columns[2]))
+        own = load_own(connection)
+    found = StationIdentity(own.station_id, own.slot, unsigned(own.generation))
     if found != identity:
         raise StoreIdentity(
             f"{path}: belongs to station {found.station_id!r}, slot {found.slot}, generation {found.generation}; "
@@ -135,23 +140,34 @@ def examine(path: Path, identity: StationIdentity) -> None:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
 
 
-def check_all_pages(connection: sqlite3.Connection, path: Path) -> None:
-    """Run SQLite's structural check on the whole file. Raises StoreDamaged, which names `path`."""
-    _quick_check(connection, path, "1")  # up to the first problem
+def check_schema(connection: Connection) -> None:
+    """Check the definitions of the tables and indexes. Raises sqlite3.Error, or ValueError if they are corrupt."""
+    shared_roots = "SELECT count(*) - count(DISTINCT rootpage) FROM sqlite_master WHERE rootpage"
+    expected = 0 if connection.has_older_format else schema_checksum(connection)
+    if load_own(connection).schema_checksum != expected or connection.execute(shared_roots).fetchone()[0]:
+        raise ValueError("the definitions of its tables, or the number of its format, are corrupt")
 
 
-def _check_pages(connection: sqlite3.Connection, path: Path) -> None:
+def check_pages_and_indexes(connection: Connection, path: Path) -> None:
+    """Run SQLite's full check, which compares each index with its table. Raises StoreDamaged, which names `path`."""
+    _run_check(connection, path, "integrity_check(1)")  # up to the first problem
+
+
+def _check_pages(connection: Connection, path: Path) -> None:
     """Run SQLite's structural check. It omits a large store's backlog, whose size must not delay the start."""
-    if path.stat().st_size <= FULL_CHECK_BYTES:
-        check_all_pages(connection, path)
-        return
-    tables = "SELECT quote(name) FROM sqlite_master WHERE type = 'table' AND name != 'backlog'"
-    for scope in ["sqlite_master", *(name for (name,) in connection.execute(tables))]:  # the first covers free pages
-        _quick_check(connection, path, scope)
+    size = path.stat().st_size
+    if connection.has_older_format and size <= INDEX_CHECK_BYTES:
+        check_pages_and_indexes(connection, path)
+    elif size <= FULL_CHECK_BYTES:
+        _run_check(connection, path, "quick_check(1)")
+    else:
+        names = "SELECT quote(name) FROM sqlite_master WHERE type = 'table' AND name NOT IN ('backlog', 'inventory')"
+        for scope in ["sqlite_master", *(name for (name,) in connection.execute(names))]:  # the first covers free pages
+            _run_check(connection, path, f"quick_check({scope})")
 
 
-def _quick_check(connection: sqlite3.Connection, path: Path, scope: str) -> None:
-    problem = connection.execute(f"PRAGMA quick_check({scope})").fetchone()[0]
+def _run_check(connection: Connection, path: Path, pragma: str) -> None:
+    problem = connection.execute(f"PRAGMA {pragma}").fetchone()[0]
     if problem != "ok":
         raise damaged(path, problem)
 
@@ -169,21 +185,41 @@ def _examine_header(path: Path) -> None:
         raise unreadable(path, str(error.strerror)) from error
     if header is None:
         return  # examined when this process first connected
-    if len(header) < HEADER_BYTES or not header.startswith(b"SQLite format 3\0"):
+    if _differ_in_one_bit(int.from_bytes(header[: len(MAGIC)]), int.from_bytes(MAGIC)):
+        raise damaged(path, "its header is corrupt")
+    if len(header) < HEADER_BYTES or not header.startswith(MAGIC):
         raise StoreForeign(
             f"{path}: not an SQLite file, or its header is damaged. Restore the station's store. If the store is lost,"
             f" {repair_remedy(path.parent)}"
         )
     _examine_format(path, int.from_bytes(header[68:72], "big"), int.from_bytes(header[60:64], "big", signed=True))
+    if header[18] > 2:  # the write version, with which SQLite would take the file to be read-only
+        raise damaged(path, "its header is corrupt")
+
+
+def _differ_in_one_bit(first: int, second: int) -> bool:
+    return (first ^ second).bit_count() == 1
+
+
+def _has_current_schema(path: Path) -> bool:
+    """Return whether the file has the current format, whatever its header says. A later one has another checksum."""
+    with suppress(sqlite3.Error, ValueError), closing(connect(path, "ro")) as connection:
+        check_schema(connection)
+        return True
+    return False
 
 
 def _examine_format(path: Path, application: int, version: int) -> None:
+    if _differ_in_one_bit(application, APPLICATION_ID):
+        raise damaged(path, "its header is corrupt")
     if application != APPLICATION_ID:
         raise StoreForeign(
             f"{path}: an SQLite file of another program, or its header is damaged. Put the station's own store back, "
             f"or {repair_remedy(path.parent)}"
         )
     if version != SCHEMA_VERSION and version not in OLDER_VERSIONS:
+        if _differ_in_one_bit(version & 0xFFFF_FFFF, SCHEMA_VERSION) and _has_current_schema(path):
+            raise damaged(path, "the number of its format is corrupt")
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(
             f"{path}: store format {version} is {newer} this release, which uses format {SCHEMA_VERSION}. Run the "
@@ -213,9 +249,12 @@ def create(path: Path, identity: StationIdentity) -> None:
         connection.execute("PRAGMA fullfsync = ON")
         connection.execute("PRAGMA journal_mode = MEMORY")
         connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
-        connection.executescript(f"BEGIN;\n{SCHEMA}\nCOMMIT;")
-        row = (identity.station_id, identity.slot, signed(identity.generation))
-        connection.execute("INSERT INTO self VALUES (1, ?, ?, ?, 0, 0, 0, 0, 0, '', 0)", row)
+        connection.executescript(f"BEGIN;\n{SCHEMA}")
+        own = OwnRow(1, identity.station_id, identity.slot, signed(identity.generation))
+        tables.SELF.insert(connection, [own._replace(schema_checksum=schema_checksum(connection))])
+        for table in tables.ALL:
+            table.start_count(connection)
+        connection.execute("COMMIT")
         connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
         connection.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
         connection.execute("PRAGMA journal_mode = WAL")

@@ -1,10 +1,11 @@
--- The store of a station, format 8: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- The store of a station, format 9: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
 -- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
 -- same bits. Blobs are little-endian: a vector has 8 bytes per slot; a `stamp` (vector timestamp) has a 4-byte slot and
 -- an 8-byte value per entry. The key of message (slot, n) is slot << 40 | n. An `item` is an encoded payload.
--- A `checksum` is the CRC-32 of the payload, or of all other columns (checksums.py).
+-- A `checksum` covers all other columns of its row (checksums.py). Of an `item` it covers the length and the
+-- `item_checksum`, which is the CRC-32 of the payload.
 
 CREATE TABLE self (
     one INTEGER PRIMARY KEY CHECK (one = 1),
@@ -17,8 +18,25 @@ CREATE TABLE self (
     alive INTEGER NOT NULL,             -- local time at which the configuration was last known to be up to date
     clock_lag INTEGER NOT NULL DEFAULT 0,  -- microseconds behind the fastest peer's clock
     incomplete TEXT NOT NULL DEFAULT '',   -- ids of the stations whose configuration has partly arrived, with spaces
-    highest_forgotten INTEGER NOT NULL DEFAULT 0  -- among the host numbers that this station has assigned
+    highest_forgotten INTEGER NOT NULL DEFAULT 0,  -- among the host numbers that this station has assigned
+    schema_checksum INTEGER NOT NULL DEFAULT 0,    -- of these definitions, as SQLite has stored them (schema.py)
+    checksum INTEGER NOT NULL DEFAULT 0
 );
+
+-- The number of rows in other tables (table.py).
+CREATE TABLE row_count (
+    name TEXT PRIMARY KEY,
+    count INTEGER NOT NULL
+) WITHOUT ROWID;
+
+-- The keys of `backlog`, of its indexes and of `spool_item`, as bitmaps (inventory.py).
+CREATE TABLE inventory (
+    kind INTEGER NOT NULL,
+    owner INTEGER NOT NULL,
+    block INTEGER NOT NULL,
+    bits INTEGER NOT NULL,              -- bit i stands for the key 63 * block + i
+    PRIMARY KEY (kind, owner, block)
+) WITHOUT ROWID;
 
 -- Per origin, the highest message number stored, delivered, removed from the log, and delivered at every station.
 -- The counters outlive the messages.
@@ -27,7 +45,8 @@ CREATE TABLE stream (
     stored INTEGER NOT NULL,
     delivered INTEGER NOT NULL,
     floor INTEGER NOT NULL,
-    settled INTEGER NOT NULL DEFAULT 0
+    settled INTEGER NOT NULL DEFAULT 0,
+    checksum INTEGER NOT NULL DEFAULT 0
 );
 
 -- The message log.
@@ -43,10 +62,11 @@ CREATE TABLE message (
     taken_position INTEGER NOT NULL,
     addressee INTEGER NOT NULL,
     stamp BLOB NOT NULL,
-    checksum INTEGER NOT NULL,          -- negative: header-only entry with an empty `item`; the negated payload size
-    item BLOB NOT NULL,                 -- reading the columns before it does not load its pages
-    timestamp INTEGER NOT NULL DEFAULT 0, -- last, so that migration need not rewrite the table; 0 occupies no bytes
-    expires INTEGER NOT NULL DEFAULT 0
+    item_checksum INTEGER NOT NULL,     -- negative: header-only entry with an empty `item`; the negated payload size
+    item BLOB NOT NULL,
+    timestamp INTEGER NOT NULL DEFAULT 0,
+    expires INTEGER NOT NULL DEFAULT 0,
+    checksum INTEGER NOT NULL DEFAULT 0
 );
 
 -- Delivered entries that have left the log and are still needed (`BacklogEntry` in middleware/model/backlog.py).
@@ -70,9 +90,10 @@ CREATE TABLE backlog (
     addressee INTEGER NOT NULL,
     stamp BLOB NOT NULL,
     timestamp INTEGER NOT NULL,
-    checksum INTEGER NOT NULL,
+    item_checksum INTEGER NOT NULL,
     item BLOB NOT NULL,
-    expires INTEGER NOT NULL DEFAULT 0
+    expires INTEGER NOT NULL DEFAULT 0,
+    checksum INTEGER                    -- NULL: archived before format 9, and therefore not in the inventory
 );
 CREATE UNIQUE INDEX backlog_by_id ON backlog (id);
 CREATE INDEX backlog_by_audience ON backlog (audience);  -- each index entry ends with the position
@@ -82,7 +103,7 @@ CREATE INDEX backlog_by_family ON backlog (audience >> 42) WHERE audience >= 439
 -- The replicated state of each host (`HostState` in middleware/model/host_state.py).
 CREATE TABLE host_state (
     number INTEGER PRIMARY KEY,
-    checksum INTEGER NOT NULL,          -- the CRC-32 of `content`
+    checksum INTEGER NOT NULL,
     content BLOB NOT NULL               -- JSON, encoded by `pack_state`
 );
 
@@ -118,6 +139,7 @@ CREATE TABLE record (
     away_since INTEGER NOT NULL,
     shift INTEGER NOT NULL,
     legacy TEXT,                        -- JSON: [sole, expired, last number, [[name, hexadecimal bytes], ...]]
+    checksum INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
@@ -143,6 +165,7 @@ CREATE TABLE held (
     away_since INTEGER NOT NULL,
     shift INTEGER NOT NULL,
     legacy TEXT,
+    checksum INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (host, incarnation, arr)
 ) WITHOUT ROWID;
 
@@ -155,6 +178,7 @@ CREATE TABLE spool (
     message INTEGER NOT NULL,
     topic INTEGER NOT NULL DEFAULT 0,   -- the topic through which the message is pending for the host
     sub INTEGER NOT NULL DEFAULT 0,     -- key of the message that subscribed the host to that topic
+    checksum INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (host, incarnation, arr, pos)
 ) WITHOUT ROWID;
 
@@ -173,8 +197,9 @@ CREATE TABLE last_value (
 -- Payloads of spooled and retained messages, by message key.
 CREATE TABLE spool_item (
     id INTEGER PRIMARY KEY,
-    checksum INTEGER NOT NULL,
-    item BLOB NOT NULL
+    item_checksum INTEGER NOT NULL,
+    item BLOB NOT NULL,
+    checksum INTEGER NOT NULL DEFAULT 0
 );
 
 -- The current incarnation of each host (`HostEntry`).
@@ -186,7 +211,8 @@ CREATE TABLE host (
     stamp_n INTEGER NOT NULL,
     gone INTEGER NOT NULL,
     replaced BLOB NOT NULL,             -- incarnations, 8 bytes each
-    taken BLOB NOT NULL                 -- first and last of each range, 8 bytes each
+    taken BLOB NOT NULL,                -- first and last of each range, 8 bytes each
+    checksum INTEGER NOT NULL DEFAULT 0
 );
 
 -- The station's view of the group; without a row, the initial view applies.
@@ -289,8 +315,7 @@ CREATE TABLE lan_history (
 ) WITHOUT ROWID;
 
 -- Station mail (`MailImage` in middleware/model/mail_records.py). Here a `stamp` is a list of 8-byte numbers: the length
--- of the vector, its (slot, count) pairs, then (sender, receiver, number) for each s-record. A message's checksum is the
--- CRC-32 of its keys (8 bytes each: sender, addressee, number; in the inbox: position, sender, number), stamp and content.
+-- of the vector, its (slot, count) pairs, then (sender, receiver, number) for each s-record.
 CREATE TABLE mail_count (
     slot INTEGER PRIMARY KEY,
     count INTEGER NOT NULL,
@@ -358,5 +383,6 @@ CREATE TABLE mail_lost (
 -- Delivery log events that may not be in a synced segment yet.
 CREATE TABLE log_tail (
     id INTEGER PRIMARY KEY,
-    events BLOB NOT NULL                -- encoded by transport/segment/rows.py
+    events BLOB NOT NULL,               -- encoded by transport/segment/rows.py
+    checksum INTEGER NOT NULL DEFAULT 0
 );

@@ -6,16 +6,28 @@ between the batches that precede and follow it.
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Sequence
 from typing import Final
 
 from roamcast.middleware.model.writes import DropSnapshot, PutStreams
+from roamcast.mss_station.store import inventory
 from roamcast.mss_station.store.batch import Batch, StoreWrite
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.own_row import change_own
+from roamcast.mss_station.store.tables import (
+    BACKLOG,
+    DUPLICATE,
+    HOST,
+    HOST_STATE,
+    LAST_VALUE,
+    MESSAGE,
+    SPOOL_ITEM,
+    STREAM,
+)
 
 SnapshotWrite = PutStreams | DropSnapshot
 SNAPSHOT_WRITES: Final = frozenset({PutStreams, DropSnapshot})
-SNAPSHOT_TABLES: Final = ("message", "backlog", "stream", "host", "host_state", "duplicate", "last_value", "spool_item")
+SNAPSHOT_TABLES: Final = (MESSAGE, BACKLOG, STREAM, HOST, HOST_STATE, DUPLICATE, LAST_VALUE, SPOOL_ITEM)
 
 
 def steps(writes: Sequence[StoreWrite]) -> list[Batch | SnapshotWrite]:
@@ -33,14 +45,14 @@ def steps(writes: Sequence[StoreWrite]) -> list[Batch | SnapshotWrite]:
     return [*result, Batch(gathered)]
 
 
-def write_snapshot(connection: sqlite3.Connection, write: SnapshotWrite) -> None:
+def write_snapshot(connection: Connection, write: SnapshotWrite) -> None:
     """Execute a snapshot write inside the caller's transaction. Raises sqlite3.Error."""
     match write:
         case PutStreams(streams, last_position, hlc):
-            statement = "INSERT OR REPLACE INTO stream (slot, stored, delivered, floor) VALUES (?,?,?,?)"
-            connection.executemany(statement, streams)
-            connection.execute("UPDATE self SET last_position = ?, hlc = ?", (last_position, hlc))
+            STREAM.put(connection, [(*stream, 0) for stream in streams])
+            change_own(connection, last_position=last_position, hlc=hlc)
         case DropSnapshot():
             for table in SNAPSHOT_TABLES:
-                connection.execute(f"DELETE FROM {table}")
-            connection.execute("UPDATE self SET last_position = 0")
+                table.clear(connection)
+            inventory.clear(connection)
+            change_own(connection, last_position=0)

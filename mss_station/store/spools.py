@@ -1,10 +1,12 @@
-"""The spool table: the replay list of each custody record."""
+"""The replay list of each custody record, and the payloads of spooled and retained messages."""
 
 from __future__ import annotations
 
-import sqlite3
+from collections.abc import Mapping
 from typing import Final
 
+from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.model.rows import MessageId, SpoolItem
 from roamcast.middleware.model.writes import (
     DropHeld,
     DropRecord,
@@ -14,15 +16,19 @@ from roamcast.middleware.model.writes import (
     SpoolRenumber,
     SpoolTrim,
 )
-from roamcast.mss_station.store.columns import message_key, record_key
+from roamcast.mss_station.store import inventory
+from roamcast.mss_station.store.checksums import Values
+from roamcast.mss_station.store.columns import item_columns, message_key, record_key
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.payloads import find_payload
+from roamcast.mss_station.store.tables import SPOOL, SPOOL_ITEM
 
 SpoolWrite = SpoolAdd | SpoolTrim | SpoolDrop | SpoolRenumber | SpoolMove | DropRecord | DropHeld
 
-KEY: Final = "host = ? AND incarnation = ? AND arr = ?"
-ADD_ENTRY: Final = "INSERT INTO spool (host, incarnation, arr, pos, message, topic, sub) VALUES (?,?,?,?,?,?,?)"
+OF_RECORD: Final = "WHERE host = ? AND incarnation = ? AND arr = ?"
 
 
-def write_spool(connection: sqlite3.Connection, writes: list[SpoolWrite]) -> None:
+def write_spool(connection: Connection, writes: list[SpoolWrite]) -> None:
     """Execute spool writes in order, inside the caller's transaction. Consecutive additions share one statement."""
     entries: list[tuple[int, ...]] = []
     for write in writes:
@@ -33,29 +39,51 @@ def write_spool(connection: sqlite3.Connection, writes: list[SpoolWrite]) -> Non
                 for pos, slot, n, topic, sub in write.entries
             )
             continue
-        connection.executemany(ADD_ENTRY, entries)
+        SPOOL.insert(connection, entries)
         entries.clear()
         match write:
             case DropRecord(dropped) | DropHeld(dropped):
-                connection.execute(f"DELETE FROM spool WHERE {KEY}", record_key(dropped))
+                SPOOL.delete(connection, OF_RECORD, [record_key(dropped)])
             case SpoolTrim(trimmed, upto):
-                connection.execute(f"DELETE FROM spool WHERE {KEY} AND pos <= ?", (*record_key(trimmed), upto))
+                SPOOL.delete(connection, f"{OF_RECORD} AND pos <= ?", [(*record_key(trimmed), upto)])
             case SpoolDrop(owner, positions):
-                parameters = [(*record_key(owner), pos) for pos in positions]
-                connection.executemany(f"DELETE FROM spool WHERE {KEY} AND pos = ?", parameters)
+                SPOOL.delete(connection, SPOOL.by_key, [(*record_key(owner), pos) for pos in positions])
             case SpoolRenumber(renumbered):
                 _renumber(connection, record_key(renumbered))
             case SpoolMove(source, target):
-                moved = (*record_key(target), *record_key(source))
-                connection.execute(f"DELETE FROM spool WHERE {KEY}", record_key(target))
-                connection.execute(f"UPDATE spool SET host = ?, incarnation = ?, arr = ? WHERE {KEY}", moved)
-    connection.executemany(ADD_ENTRY, entries)
+                _move(connection, record_key(source), record_key(target))
+    SPOOL.insert(connection, entries)
 
 
-def _renumber(connection: sqlite3.Connection, key: tuple[int, int, int]) -> None:
-    """Renumber a spool of L entries as -L to -1. Rows are reinserted, because an UPDATE would collide with its keys."""
-    old = connection.execute(f"SELECT pos, message, topic, sub FROM spool WHERE {KEY} ORDER BY pos", key).fetchall()
-    if not old or (old[0][0] == -len(old) and old[-1][0] == -1):
-        return
-    connection.execute(f"DELETE FROM spool WHERE {KEY}", key)
-    connection.executemany(ADD_ENTRY, [(*key, i - len(old), *entry[1:]) for i, entry in enumerate(old)])
+def _renumber(connection: Connection, key: Values) -> None:
+    """Renumber a spool of L entries as -L to -1."""
+    old = list(SPOOL.select(connection, f"{OF_RECORD} ORDER BY pos", key))
+    new = [(*key, pos, *row[4:]) for pos, row in enumerate(old, -len(old))]
+    if new != old:
+        SPOOL.delete(connection, OF_RECORD, [key])
+        SPOOL.insert(connection, new)
+
+
+def _move(connection: Connection, source: Values, target: Values) -> None:
+    moved = [target + row[3:] for row in SPOOL.select(connection, OF_RECORD, source)]
+    SPOOL.delete(connection, OF_RECORD, [source, target])
+    SPOOL.insert(connection, moved)
+
+
+def write_items(connection: Connection, items: Mapping[MessageId, SpoolItem | None]) -> None:
+    """Store each payload, or delete it if the value is None. One that is not in memory is copied within the store."""
+    dropped = []
+    stored = []
+    for message, item in items.items():
+        key = message_key(*message)
+        if item is None:
+            dropped.append(key)
+            continue
+        payload = find_payload(connection, key) if item.item is None else item.item
+        if payload is None:
+            raise InvariantError("a spooled message has no payload in the write, the log, the backlog or the spool")
+        SPOOL_ITEM.put(connection, [(key, *item_columns(payload))])
+        stored.append(key)
+    SPOOL_ITEM.delete(connection, SPOOL_ITEM.by_key, zip(dropped))
+    inventory.remove(connection, {(inventory.SPOOLED, 0): dropped})
+    inventory.add(connection, {(inventory.SPOOLED, 0): stored})

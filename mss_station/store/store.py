@@ -32,9 +32,10 @@ from roamcast.mss_station.errors import StoreFull, StoreNotCommitted, StoreUnusa
 from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
+from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.collection import RowCollector
 from roamcast.mss_station.store.compaction import compact
-from roamcast.mss_station.store.failures import database_replaced, failure, log_replaced, translate_errors
+from roamcast.mss_station.store.failures import damaged, database_replaced, failure, log_replaced, translate_errors
 from roamcast.mss_station.store.lan import (
     load_entries,
     load_found,
@@ -47,9 +48,10 @@ from roamcast.mss_station.store.lan import (
 from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loaded_hosts import LoadedHosts
 from roamcast.mss_station.store.loading import load_state
-from roamcast.mss_station.store.locks import OpenFiles
+from roamcast.mss_station.store.locks import Connection, OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
+from roamcast.mss_station.store.payloads import find_archived, find_payload
 from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
 from roamcast.mss_station.store.secure_deletion import SecureDeletion
@@ -57,26 +59,12 @@ from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snap
 from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.sync_times import SyncTimes
 from roamcast.mss_station.store.tail import PutTail, load_tail
+from roamcast.mss_station.store.verification import verify
 from roamcast.mss_station.system.memory import long_lived
 
 T = TypeVar("T")
 
 COUNT_FOUND: Final = "SELECT count(*) FROM lan_found"
-FIND_ITEM: Final = (
-    " UNION ALL ".join(
-        f"SELECT {columns.ITEM_COLUMNS} FROM {table} WHERE id = ?1{condition}"
-        for table, condition in (
-            ("message", " AND checksum >= 0"),
-            ("backlog", " AND checksum >= 0"),
-            ("spool_item", ""),
-        )
-    )
-    + " LIMIT 1"
-)
-ITEMS_PER_QUERY: Final = 64
-FIND_ARCHIVED_ITEMS: Final = (
-    f"SELECT id, {columns.ITEM_COLUMNS} FROM backlog WHERE id IN ({','.join('?' * ITEMS_PER_QUERY)}) AND checksum >= 0"
-)
 SHRINK_PAGES: Final = 512
 """The pages that one call of `restore_reserve` returns to the volume."""
 STEP_INTERVAL: Final = 10_000
@@ -86,7 +74,7 @@ STEP_INTERVAL: Final = 10_000
 class Store:
     """An open store. Call `create` once per station, and `open` at each start."""
 
-    def __init__(self, directory: Path, connection: sqlite3.Connection) -> None:
+    def __init__(self, directory: Path, connection: Connection) -> None:
         """Wrap a connection. Call `open` instead."""
         self._collector = RowCollector(connection)
         self._directory = directory
@@ -129,7 +117,7 @@ class Store:
         """
         path = directory / STORE_NAME
 
-        def attempt() -> sqlite3.Connection:
+        def attempt() -> Connection:
             opening.examine(path, identity)
             return opening.connect_for_writing(path, durability)
 
@@ -188,26 +176,13 @@ class Store:
             StoreDamaged: The checksum is wrong. The payload must not be delivered, and the process must end.
             StoreUnwritable, StoreBusy: The payload could not be read.
         """
-        key = (columns.message_key(slot, n),)
-        try:
-            found = self._connection.execute(FIND_ITEM, key).fetchone()
-        except sqlite3.Error as error:
-            raise failure(error, self._path) from error
-        return translate_errors(self._path, lambda: columns.item(slot, n, *found)) if found else None
+        return translate_errors(self._path, lambda: find_payload(self._connection, columns.message_key(slot, n)))
 
     def load_archived_items(self, messages: Sequence[MessageId]) -> dict[MessageId, bytes]:
         """Return the payloads of those `messages` that are in the backlog, in few queries. Raises as `load_item`."""
-
-        def read() -> dict[MessageId, bytes]:
-            items = {}
-            for start in range(0, len(messages), ITEMS_PER_QUERY):
-                ids = {columns.message_key(*one): one for one in messages[start : start + ITEMS_PER_QUERY]}
-                keys = [*ids, *[None] * (ITEMS_PER_QUERY - len(ids))]
-                for key, checksum, content in self._connection.execute(FIND_ARCHIVED_ITEMS, keys).fetchall():
-                    items[ids[key]] = columns.item(*ids[key], checksum, content)
-            return items
-
-        return translate_errors(self._path, read)
+        ids = {columns.message_key(*message): message for message in messages}
+        items = translate_errors(self._path, lambda: find_archived(self._connection, list(ids)))
+        return {message: items[key] for key, message in ids.items() if key in items}
 
     def commit(self, writes: Sequence[StoreWrite]) -> None:
         """Make all writes of a tick durable in one transaction.
@@ -324,6 +299,10 @@ class Store:
         except BaseException as error:
             if connection.in_transaction:
                 connection.execute("ROLLBACK")
+            if isinstance(error, Corrupt):
+                raise damaged(self._path, str(error)) from error
+            if isinstance(error, sqlite3.IntegrityError):  # a bug, unless a damaged key has caused the conflict
+                translate_errors(self._path, lambda: verify(connection, self._path))
             if isinstance(error, sqlite3.Error):
                 raise failure(error, self._path) from error
             raise
@@ -490,10 +469,10 @@ def read_found(directory: Path) -> list[PutFound]:
 
 def verify_store(directory: Path) -> None:
     """Check the whole store, including the backlog. Raises as `read_lan`."""
-    _read_only(directory, lambda connection: opening.check_all_pages(connection, directory / STORE_NAME))
+    _read_only(directory, lambda connection: verify(connection, directory / STORE_NAME))
 
 
-def _read_only(directory: Path, read: Callable[[sqlite3.Connection], T]) -> T:
+def _read_only(directory: Path, read: Callable[[Connection], T]) -> T:
     path = directory / STORE_NAME
 
     def attempt() -> T:

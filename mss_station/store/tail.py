@@ -6,8 +6,10 @@ Segments are written from memory; after a crash, the events that they lack are r
 
 from __future__ import annotations
 
-import sqlite3
 from dataclasses import dataclass
+
+from roamcast.mss_station.store.locks import Connection
+from roamcast.mss_station.store.tables import LOG_TAIL
 
 
 @dataclass(slots=True, frozen=True)
@@ -29,16 +31,16 @@ class DropTail:
 TailWrite = PutTail | DropTail
 
 
-def write_tail(connection: sqlite3.Connection, writes: list[TailWrite]) -> None:
+def write_tail(connection: Connection, writes: list[TailWrite]) -> None:
     """Execute tail writes inside the caller's transaction. Raises sqlite3.Error."""
     for write in writes:
         match write:
             case PutTail(id, events):
-                connection.execute("INSERT INTO log_tail (id, events) VALUES (?,?)", (id, events))
+                LOG_TAIL.insert(connection, [(id, events)])
             case DropTail(upto):
                 connection.execute("DELETE FROM log_tail WHERE id <= ?", (upto,))
 
 
-def load_tail(connection: sqlite3.Connection) -> list[PutTail]:
-    """Return the tail in the order of its ids. Raises sqlite3.Error."""
-    return [PutTail(*row) for row in connection.execute("SELECT id, events FROM log_tail ORDER BY id")]
+def load_tail(connection: Connection) -> list[PutTail]:
+    """Return the tail in the order of its ids. Raises sqlite3.Error, or ValueError if it is corrupt."""
+    return [PutTail(*row) for row in LOG_TAIL.all(connection)]

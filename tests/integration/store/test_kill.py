@@ -17,15 +17,16 @@ from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, LastValue, PutRecord, Stream
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan
+from tests.compat.releases import V0_5
 from tests.integration.store.children import commit_snapshot, committing, exit_code, migrate, running
 from tests.unit.mss_station.store import ticks
 from tests.unit.mss_station.store.images import JOINING, core_over, in_use
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner
 
 LOG_NAME = STORE_NAME + "-wal"
-STATEMENTS = 56
+STATEMENTS = 135
 """Number of SQL statements in a tick, including BEGIN and COMMIT."""
-SNAPSHOT_STATEMENTS = 23
+SNAPSHOT_STATEMENTS = 45
 """The same for the last part of a snapshot."""
 
 
@@ -102,7 +103,7 @@ def test_repeated_kills_at_random_points(directory: Path, identity: StationIdent
         check(directory, identity, reported[-1])
 
 
-@pytest.mark.full("1", "14", "28", "42", "56")
+@pytest.mark.full("1", "34", "68", "101", "135")
 @pytest.mark.long
 @pytest.mark.parametrize("statement", range(1, STATEMENTS + 1))
 def test_killed_inside_a_transaction(directory: Path, identity: StationIdentity, statement: int) -> None:
@@ -139,15 +140,16 @@ def test_killed_inside_the_last_part_of_a_snapshot(directory: Path, identity: St
             assert not core_over(image).is_joining
 
 
-@pytest.mark.parametrize("version", [1, 4])
+@pytest.mark.parametrize("version", [1, 4, 7])
 def test_killed_during_a_migration(tmp_path: Path, version: int) -> None:
     """The store keeps its old format and content until the commit, and the next start migrates it."""
-    recorded = older_store(version, tmp_path)
+    recorded = V0_5.unpack("group", tmp_path) / "north" if version == 7 else older_store(version, tmp_path)
     identity, before = owner(recorded), dump(recorded)
     undisturbed = copy_store(recorded, tmp_path / "undisturbed")
     Store.open(undisturbed, identity).close()
     after = dump(undisturbed)
-    points = ("DROP TABLE held", "INSERT OR REPLACE INTO record", "UPDATE stream", "COMMIT", "PRAGMA synchronous")
+    early = ("ALTER TABLE backlog", "UPDATE lan_history") if version == 7 else ("DROP TABLE held", "INSERT INTO record")
+    points = (*early, "UPDATE stream", "COMMIT", "PRAGMA synchronous")
     for point in points:
         directory = copy_store(recorded, tmp_path / point)
         with running(migrate, directory, identity, point) as child:

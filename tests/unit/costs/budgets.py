@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 BUDGETS: dict[str, dict[str, float]] = {
-    "station: a lone message": {"calls": 944, "statements": 6, "syncs": 1},
+    "station: a lone message": {"calls": 988, "statements": 8, "syncs": 1},
     "sender: a lone message": {"calls": 435, "syncs": 1},
     "receiver: a lone message": {"calls": 504, "syncs": 1},
-    "station: a batch of 20": {"calls": 4229, "statements": 25, "syncs": 1},
+    "station: a batch of 20": {"calls": 4256, "statements": 27, "syncs": 1},
     "sender: a batch of 20": {"calls": 1575, "syncs": 1},
     "receiver: a batch of 20": {"calls": 1695, "syncs": 1},
-    "three stations: a message, at its origin": {"calls": 1731, "statements": 11, "syncs": 2},
-    "three stations: a message, at a peer with its recipient": {"calls": 849, "statements": 6, "syncs": 1},
-    "three stations: a message, at the other peer": {"calls": 731, "statements": 6, "syncs": 1},
+    "three stations: a message, at its origin": {"calls": 1836, "statements": 16, "syncs": 2},
+    "three stations: a message, at a peer with its recipient": {"calls": 889, "statements": 8, "syncs": 1},
+    "three stations: a message, at the other peer": {"calls": 774, "statements": 8, "syncs": 1},
     "three stations: a ping": {"calls": 390},
-    "station: an empty start": {"calls": 3917, "statements": 60, "syncs": 2},
+    "station: an empty start": {"calls": 4378, "statements": 101, "syncs": 2},
     "station: a start, for each enrolled host": {"calls": 260},
     "agent: a start": {"calls": 763, "syncs": 3},
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -15,7 +16,16 @@ from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropRows, PutBody, PutDuplicate, PutHostState, PutItems, PutRow
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, backlog, opening
+from roamcast.mss_station.store import (
+    STORE_NAME,
+    StationIdentity,
+    Store,
+    backlog,
+    backlog_writes,
+    inventory,
+    opening,
+    payloads,
+)
 from tests.unit.mss_station.store.filling import archive
 from tests.unit.mss_station.store.tampering import ITEM, edit, flip_a_bit
 
@@ -76,25 +86,28 @@ def test_only_an_undelivered_control_entry_is_loaded_with_its_payload(store: Sto
     assert [row.item for row in store.load().rows.values()] == [None, b"[[7,5]]", None]
 
 
+STATEMENTS = {
+    backlog: "FIRST_OF_NEXT LAST_OF_AUDIENCE OF_AUDIENCE OF_FAMILY MESSAGES_OF_AUDIENCE MESSAGES_OF_FAMILY OF_STREAM"
+    " FOLLOWING CUT_AT",
+    backlog_writes: "TRIMMED TRIM",
+    inventory: "REMOVE_BLOCK REMOVE_BITS HAS_BITS FORWARDS BACKWARDS NEXT_OWNER",
+}
+
+
 @pytest.mark.parametrize(
-    "name",
+    "statement",
     [
-        "FIRST_OF_NEXT",
-        "LAST_OF_AUDIENCE",
-        "OF_AUDIENCE",
-        "OF_FAMILY",
-        "MESSAGES_OF_AUDIENCE",
-        "MESSAGES_OF_FAMILY",
-        "OF_STREAM",
-        "FOLLOWING",
-        "CUT_AT",
-        "PAYLOAD",
-        "TRIM",
+        *(
+            pytest.param(getattr(module, name), id=name)
+            for module, names in STATEMENTS.items()
+            for name in names.split()
+        ),
+        *(pytest.param(statement, id=table.name) for table, statement in payloads.FIND.items()),
     ],
 )
-def test_every_statement_is_one_index_search(store: Store, name: str) -> None:
-    statement = getattr(backlog, name)
-    ((*_, plan),) = store._connection.execute(f"EXPLAIN QUERY PLAN {statement}", [1] * statement.count("?"))
+def test_every_statement_is_one_index_search(store: Store, statement: str) -> None:
+    parameters = max(map(int, re.findall(r"\?(\d)", statement)), default=statement.count("?"))
+    ((*_, plan),) = store._connection.execute(f"EXPLAIN QUERY PLAN {statement}", [1] * parameters)
     assert plan.startswith("SEARCH"), plan
 
 
@@ -110,9 +123,10 @@ def test_the_work_of_a_start_and_of_a_query_does_not_grow_with_the_backlog(store
         store._connection.set_progress_handler(None, 1)
         return len(steps)
 
-    store.commit([archive(*map(make_row, range(1, 31)), audiences=3)])
-    few = count_instructions(30)
-    store.commit([archive(*map(make_row, range(31, 3001)), audiences=3)])
+    short = 3000 - 45 * inventory.BLOCK_KEYS  # both backlogs end at the same place in a block of the inventory
+    store.commit([archive(*map(make_row, range(1, short + 1)), audiences=3)])
+    few = count_instructions(short)
+    store.commit([archive(*map(make_row, range(short + 1, 3001)), audiences=3)])
     assert count_instructions(3000) <= few
 
 

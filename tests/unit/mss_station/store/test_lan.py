@@ -155,8 +155,8 @@ def test_a_read_changes_nothing_and_refuses_an_unusable_store(directory: Path, i
     before = path.read_bytes()
     read_lan(directory)
     assert path.read_bytes() == before
-    edit(directory, "PRAGMA user_version = 9")
-    with pytest.raises(StoreVersion, match="format 9"):
+    edit(directory, "PRAGMA user_version = 10")
+    with pytest.raises(StoreVersion, match="format 10"):
         read_lan(directory)
     path.write_bytes(b"garbage" * 2000)
     with pytest.raises(StoreForeign):

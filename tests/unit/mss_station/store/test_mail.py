@@ -167,7 +167,7 @@ def test_a_flipped_bit_of_a_message_is_detected(
     assert content.count(part) == 1
     content[content.index(part)] ^= 1
     (directory / STORE_NAME).write_bytes(content)
-    assert "station mail" in damaged(directory, identity)
+    assert f"mail_{where} is corrupt" in damaged(directory, identity)
 
 
 @pytest.mark.parametrize(

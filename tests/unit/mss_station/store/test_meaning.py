@@ -23,7 +23,7 @@ from roamcast.middleware.model.writes import (
     SpoolAdd,
     Write,
 )
-from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan
+from roamcast.mss_station.store import StationIdentity, Store, read_found, read_history, read_lan, verify_store
 from roamcast.mss_station.store.backlog import SMALL_ITEM_BYTES
 from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.images import ALL, headers, stored_form
@@ -69,6 +69,7 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
     expected |= {f"lan.{field.name}": getattr(lan, field.name) for field in dataclasses.fields(LanImage)}
     expected["lan.learned"] = expected["lan"].learned
     expected["invitations"] = expected["invitations"].invitations
+    verify_store(directory)
     assert read_lan(directory) == loaded["lan"]
     assert read_found(directory) == lan.found and store.found_count() == len(lan.found)
     for key in LAN_KEYS:
@@ -121,6 +122,9 @@ def test_same_as_the_image_of_a_joining_station(
     workload = Joining(seed)
     seen: set[str] = set()
     store = Store.open(directory, identity, durability="process")
+    joining = [workload.put_view()]
+    workload.image.apply(joining)
+    store.commit(joining)
     for step in range(150):
         store.commit(workload.batch())
         if workload.rng.random() < 0.1:

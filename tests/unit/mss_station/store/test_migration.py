@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import json
-import sqlite3
-from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.config_records import Entry, PutAlive, PutEntry, Version
 from roamcast.middleware.model.view import Ending, View
-from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, DurableState, Legacy, RecordImage, Stream
+from roamcast.middleware.model.writes import (
+    UNKNOWN_POSITION,
+    UNREVIEWED,
+    DropRows,
+    DurableState,
+    Legacy,
+    RecordImage,
+    Stream,
+)
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import STORE_NAME, Store, read_lan, read_tail
-from roamcast.mss_station.store.checksums import with_checksum
-from roamcast.mss_station.store.lan import write_lan
+from roamcast.mss_station.store import Store, read_lan, read_tail, verify_store
+from roamcast.mss_station.store.older_checksums import json_checksum
 from tests.compat.releases import V0_4, V0_5
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
@@ -41,6 +45,10 @@ def migrated(directory: Path) -> DurableState:
         return content(store)
 
 
+def with_checksum(*row: Any) -> tuple[Any, ...]:
+    return *row, json_checksum(row)
+
+
 def records(state: DurableState) -> dict[int, RecordImage]:
     return {host: record for (host, _, _), record in state.records.items()}
 
@@ -58,9 +66,11 @@ def test_an_older_store_is_migrated_with_its_content(directory: Path, version: i
     items = query(old, "SELECT id, item FROM message JOIN stream ON id >> 40 = slot WHERE id % (1 << 40) > floor")
     items += query(old, "SELECT id, item FROM spool_item")
     ((spooled,),) = query(old, "SELECT count(*) FROM spool")
+    verify_store(old)
     assert items and dump(old)[0] == version, "reading does not migrate"
 
     state = migrated(old)
+    verify_store(old)
     assert schema(old) == schema(directory) and read_lan(old) == lan
     assert query(old, "PRAGMA auto_vacuum") == [(2,)] and query(old, "PRAGMA integrity_check") == [("ok",)]
     assert sum(map(len, state.spools.values())) == spooled
@@ -69,7 +79,7 @@ def test_an_older_store_is_migrated_with_its_content(directory: Path, version: i
     with Store.open(old, owner(old), durability="process") as store:
         assert content(store) == state
         assert [(key, store.load_item(*divmod(key, 1 << 40))) for key, _ in items] == items
-        store.commit(make_tick(90))
+        store.commit([DropRows(1, 87), *make_tick(90)])
         assert store.load().host_states
 
 
@@ -79,9 +89,10 @@ def test_an_older_store_is_migrated_with_its_content(directory: Path, version: i
 def test_format_6_is_complete_unless_its_first_transfer_may_be_unfinished(directory, alive, hosts, is_joining) -> None:
     old = V0_4.unpack("group", directory / "old") / "south"
     query(old, "DELETE FROM lan_entry WHERE key NOT GLOB 'stations/*'")
-    entries = [Entry(f"hosts/h{number}", Version(1, 0, "north", 1), b"") for number in range(hosts)]
-    with closing(sqlite3.connect(old / STORE_NAME)) as connection, connection:
-        write_lan(connection, [PutAlive(alive), *map(PutEntry, entries)])
+    query(old, "UPDATE self SET alive = ?", alive)
+    for number in range(hosts):
+        entry = with_checksum(f"hosts/h{number}", 1, 0, "north", 1, b"", None, None, None, None, b"", "[]")
+        query(old, f"INSERT INTO lan_entry VALUES ({','.join('?' * len(entry))})", *entry)
     lan = read_lan(old)
     assert dump(old)[0] == 6
     assert migrated(old).lan == replace(lan, incomplete=frozenset({"south"} if is_joining else ()))

@@ -40,7 +40,7 @@ def test_snapshot_counters_replace_those_derived_from_entries(
 ) -> None:
     """Lower counters replace higher ones too, and later writes of the same tick continue from them."""
     with Store.open(directory, identity) as store:
-        store.commit([PutRow(make_row(9, slot=2), 900)])
+        store.commit([PutView(JOINING), PutRow(make_row(9, slot=2), 900)])
         assert store.load().hlc == 1_000_009
         counters = PutStreams(((2, 12, 11, 8),), 5, 7)
         store.commit([PutRow(make_row(10, slot=2), 901), counters, PutRow(make_row(13, slot=2))])

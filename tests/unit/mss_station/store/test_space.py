@@ -59,7 +59,7 @@ def test_messages_leave_room_for_other_writes(
         store.release_reserve()
         with pytest.raises(StoreFull):
             store.commit(rows(make_row, 2, 2, MIB))
-        store.commit([archive(make_row(1)), DropRows(1, 1)])
+        store.commit([archive(make_row(1, item=bytes(MIB))), DropRows(1, 1)])
         monkeypatch.undo()
         store.commit(rows(make_row, 2, 3, 4 * MIB))
         assert store.load_item(1, 1) == bytes(MIB) and len(store.load().rows) == 2

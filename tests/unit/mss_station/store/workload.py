@@ -461,6 +461,9 @@ class Joining(Workload):
             self.drop_snapshot,
         )
 
+    def put_view(self) -> Write:
+        return PutView(dataclasses.replace(super().put_view().view, sponsor=self.rng.randint(1, 3)))
+
     def put_streams(self) -> Write:
         """Write consistent counters: every entry is above its floor and at most at the stored number."""
         rng, streams = self.rng, []
