@@ -18,6 +18,7 @@ from typing import Final
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import HOSTS_FILE, NEXT_FILE
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.setup.damage import check_owner
 from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.copying import copy_store
@@ -63,6 +64,7 @@ def write_backup(directory: Path, file: Path, wall: int) -> BackupInfo:
     own = read_station(directory).info
     info = BackupInfo(own.group, own.id, utc(wall // SECOND))
     _check_target(file, info)
+    check_owner(directory, own)
     with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as name:
         scratch = Path(name)
         copy_store(directory, scratch)

@@ -28,14 +28,19 @@ def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
     Raises:
         StoreBusy, StoreFull: The store cannot be judged at present.
     """
-    path = directory / STORE_NAME
     try:
-        translate_errors(path, lambda: examine(path, StationIdentity(own.id, own.slot, own.generation)))
+        check_owner(directory, own)
         verify_store(directory)
         read_lan(directory)
     except (StoreUnusable, StoreUnwritable) as error:
         return error
     return None
+
+
+def check_owner(directory: Path, own: StationInfo) -> None:
+    """Raise StoreError if the station `own` would refuse to open the store."""
+    path = directory / STORE_NAME
+    translate_errors(path, lambda: examine(path, StationIdentity(own.id, own.slot, own.generation)))
 
 
 def is_marked(directory: Path) -> bool:

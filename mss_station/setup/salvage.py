@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
-from collections.abc import Callable, Iterable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
@@ -17,13 +18,19 @@ from roamcast.mss_station.store import STORE_NAME, PutTail
 from roamcast.mss_station.store.columns import unsigned
 from roamcast.mss_station.store.failures import translate_errors
 from roamcast.mss_station.store.lan import load_entries
+from roamcast.mss_station.store.locks import Connection, read_header
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import connect
-from roamcast.mss_station.store.tail import load_tail
+from roamcast.mss_station.store.schema import stored_columns
+from roamcast.mss_station.store.tables import LOG_TAIL
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.segment.tail import decode_tail
 
 T = TypeVar("T")
+
+SCRATCH: Final = "salvaging"
+FIXED_HEADER: Final = {0: b"SQLite format 3\0\x10\0\2\2\0\x40\x20\x20", 44: b"\0\0\0\4", 56: b"\0\0\0\1"}
+"""By offset: the fields of SQLite's header that are the same in every store, and without which it reads nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +53,14 @@ def salvage_tail(directory: Path, own: StationInfo) -> list[PutTail]:
     """Return the tail of the delivery log, up to its first unreadable part."""
     tail: list[PutTail] = []
 
-    def read(connection: sqlite3.Connection) -> None:
-        for part in load_tail(connection):
+    def read(connection: Connection) -> None:
+        # One query for each row, because rows that are fetched together fail together.
+        following = "WHERE id > ? ORDER BY id LIMIT 1"
+        while row := next(LOG_TAIL.select(connection, following, (tail[-1].id if tail else 0,)), None):
+            part = PutTail(*row)
             decode_tail(part.events)
+            if tail and part.id != tail[-1].id + 1:
+                return
             tail.append(part)
 
     _read(directory, own.generation, read)
@@ -64,7 +76,7 @@ def salvage_mail(directory: Path, own: schema.StationRecord, names: dict[int, st
             numbers.setdefault(names.get(slot, f"slot {slot}"), []).append(number)
         return numbers
 
-    def read(connection: sqlite3.Connection) -> LostMail:
+    def read(connection: Connection) -> LostMail:
         image = load_mail(connection, own.slot)
         sent: list[tuple[int, Iterable[int]]] = [*image.outgoing.items(), *load_mail_lost(connection).items()]
         return LostMail(
@@ -75,13 +87,14 @@ def salvage_mail(directory: Path, own: schema.StationRecord, names: dict[int, st
     return _read(directory, own.generation, read)
 
 
-def _read(directory: Path, generation: int, read: Callable[[sqlite3.Connection], T]) -> T | None:
+def _read(directory: Path, generation: int, read: Callable[[Connection], T]) -> T | None:
     """Return the result of `read`, or None if it fails or the store is another station's."""
     path = directory / STORE_NAME
 
     def attempt() -> T | None:
-        with closing(connect(path, "ro")) as connection:
+        with _with_valid_header(path) as file, closing(connect(file, "ro")) as connection:
             connection.execute("PRAGMA writable_schema = ON")  # tolerates a truncated file and a damaged schema
+            connection.has_older_format = "checksum" not in stored_columns(connection, LOG_TAIL.name)
             return None if _is_foreign(connection, generation) else read(connection)
 
     with suppress(Error, OSError):
@@ -90,7 +103,28 @@ def _read(directory: Path, generation: int, read: Callable[[sqlite3.Connection],
     return None
 
 
-def _is_foreign(connection: sqlite3.Connection, generation: int) -> bool:
+@contextmanager
+def _with_valid_header(path: Path) -> Iterator[Path]:
+    """Yield the store at `path` or, if SQLite would refuse its header, a corrected copy. Raises OSError."""
+    header = read_header(path)
+    if header is None or all(header.startswith(field, offset) for offset, field in FIXED_HEADER.items()):
+        yield path
+        return
+    scratch = path.parent / SCRATCH
+    scratch.mkdir(mode=0o700, exist_ok=True)
+    try:
+        for file in path.parent.glob(f"{STORE_NAME}*"):
+            shutil.copyfile(file, scratch / file.name)
+        with (scratch / STORE_NAME).open("r+b") as copy:
+            for offset, field in FIXED_HEADER.items():
+                copy.seek(offset)
+                copy.write(field)
+        yield scratch / STORE_NAME
+    finally:
+        shutil.rmtree(scratch)
+
+
+def _is_foreign(connection: Connection, generation: int) -> bool:
     """Return whether the store has a generation that no flipped bit explains."""
     with suppress(sqlite3.Error, TypeError):
         return (unsigned(connection.execute("SELECT generation FROM self").fetchone()[0]) ^ generation).bit_count() > 1
