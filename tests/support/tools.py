@@ -15,7 +15,7 @@ from examples.support.debian_packages import environment_for, find_server, packa
 
 NODE_PROGRAMS = ("node", "npm")
 NODE_VERSION_MIN = 20
-PACKAGES = {"aapt2": "aapt", "ip": "iproute2", "ps": "procps"}
+PACKAGES = {"aapt2": "aapt", "ip": "iproute2", "mkfs.ext4": "e2fsprogs", "ps": "procps", "unshare": "util-linux"}
 """Debian packages that `package_of` does not know."""
 MOUNT_NAMESPACE = ("a mount namespace", "use Linux with `unshare` and `mount`, and permit user namespaces")
 """The arguments of `lacking` for tests that mount a volume of their own."""
