@@ -44,7 +44,7 @@ class Traffic:
             }
             for series in all_series.values():
                 series.warm_up()
-            for names in _turns(contestants, min(rounds, case.rounds) if case.away_s else rounds):
+            for names in _turns(contestants, rounds):
                 for name in names:
                     all_series[name].prepare()
                 time.sleep(case.away_s)
