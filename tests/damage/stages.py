@@ -75,7 +75,9 @@ class Stage(ABC):
             self._parts.pop(name).close()
 
     def close(self) -> None:
-        self.end(*reversed(self._parts))
+        with ExitStack() as stack:
+            for name in self._parts:
+                stack.callback(self.end, name)
 
     def _credential(self, host: str) -> Path:
         return self.home / "hosts" / f"{host}.toml"
