@@ -38,6 +38,7 @@ SURPLUS_HISTORY: Final = (
     "WHERE key = ?1 AND (time, count, node, boot) IN"
     f" (SELECT time, count, node, boot FROM lan_history WHERE key = ?1 {NEWEST_FIRST} LIMIT -1 OFFSET {HISTORY_MAX})"
 )
+LAST_FOUND: Final = "WHERE id = (SELECT max(id) FROM lan_found)"
 PAST: Final = "WHERE key > ? AND key < ? AND instr(substr(key, ?), '/') = 0 AND value IS NOT NULL"
 SINCE: Final = "WHERE key = ? AND time >= ?"
 
@@ -66,7 +67,7 @@ def write_lan(connection: Connection, writes: Sequence[LanWrite]) -> None:
                 LAN_HISTORY.delete(connection, "WHERE key = ?", [(key,)])
     LAN_ENTRY.change(connection, {(key,): _entry_columns(entry) if entry else None for key, entry in entries.items()})
     if found:
-        last = next((row[0] for row in LAN_FOUND.select(connection, "ORDER BY id DESC LIMIT 1")), 0)
+        last = next((row[0] for row in LAN_FOUND.select(connection, LAST_FOUND)), 0)
         rows = [(id, *_entry_columns(record.entry), record.wall) for id, record in enumerate(found, last + 1)]
         LAN_FOUND.insert(connection, rows)
         LAN_FOUND.delete(connection, "WHERE id <= ?", [(last + len(found) - FOUND_MAX,)])
@@ -94,8 +95,8 @@ def load_entries(connection: Connection, keys: Iterable[str]) -> dict[str, Entry
 
 def load_keys(connection: Connection, prefix: str, after: str, limit: int) -> list[str]:
     """Return the first `limit` keys below `prefix` that follow `prefix + after`, without those of deleted entries."""
-    clause = "WHERE key > ? AND key < ? AND value IS NOT NULL ORDER BY key LIMIT ?"
-    return [row[0] for row in LAN_ENTRY.select(connection, clause, (prefix + after, _end_of(prefix), limit))]
+    clause = "WHERE key > ? AND key < ? AND value IS NOT NULL"
+    return [row[0] for row in LAN_ENTRY.select(connection, clause, (prefix + after, _end_of(prefix)), limit)]
 
 
 def load_mentions(connection: Connection, prefixes: Iterable[str], text: str) -> dict[str, Entry]:

@@ -67,6 +67,6 @@ class LoadedHosts:
         self.states.update(states)
         known = (value for host in states.values() for value in (host.number, host.floor, host.cursor, host.since))
         self.shared.update((value, value) for value in known)
-        for values in HOST.select(self._connection, f"{condition} ORDER BY number", parameters):
+        for values in HOST.select(self._connection, condition, parameters):
             entry = columns.host_entry(values, self.shared)
             self.entries[entry.number] = entry

@@ -42,7 +42,7 @@ def load_state(
     state.streams = {slot: Stream(*counters) for slot, *counters in STREAM.all(connection)}
     check_log(connection)
     for slot, stream in state.streams.items():
-        for values in MESSAGE.select(connection, f"{ABOVE_FLOOR} ORDER BY id", _above_floor(slot, stream.floor)):
+        for values in MESSAGE.select(connection, ABOVE_FLOOR, _above_floor(slot, stream.floor)):
             row = columns.row(values[0], values[1], values[2:])
             if row.position is None and row.kind in CONTROL_KINDS:
                 row.item = find_payload(connection, values[0], [MESSAGE])

@@ -14,7 +14,7 @@ from typing import Final
 
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, Legacy, RecordImage
 from roamcast.mss_station.store import columns, inventory, tables
-from roamcast.mss_station.store.checksums import INTEGER
+from roamcast.mss_station.store.checksums import INTEGER, Values
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.older_checksums import json_checksum
 from roamcast.mss_station.store.own_row import change_own
@@ -143,17 +143,15 @@ def _from_8(connection: Connection) -> None:
 
 def _renew_checksums(connection: Connection, table: Table) -> None:
     """Replace the checksums of a table's rows. The older ones are verified, so that no damage is made valid."""
-    width = len(table.key)
-    key = ", ".join(table.key)
-    page = f"ORDER BY {key} LIMIT {ROWS_PER_FETCH}"
-    rows = list(table.select(connection, page))
-    while rows:
-        changes = [(checksum, *row[:width]) for checksum, row in zip(table.checksums(rows), rows, strict=True)]
+    after_key = f"WHERE ({', '.join(table.key)}) > ({','.join('?' * len(table.key))})"
+    last: Values = ()
+    while rows := list(table.select(connection, after_key if last else "", last, ROWS_PER_FETCH)):
+        keys = list(map(table.key_of, rows))
+        if keys[0] <= last:
+            raise ValueError(f"the rows of {table.name} are out of order")
+        changes = [(checksum, *key) for checksum, key in zip(table.checksums(rows), keys, strict=True)]
         connection.executemany(f"UPDATE {table.name} SET checksum = ? {table.by_key}", changes)
-        last = rows[-1][:width]
-        rows = list(table.select(connection, f"WHERE ({key}) > ({','.join('?' * width)}) {page}", last))
-        if rows and rows[-1][:width] <= last:
-            raise ValueError(f"the table {table.name} is out of order")
+        last = keys[-1]
 
 
 def _convert_records(connection: Connection, records: list[sqlite3.Row], held: list[sqlite3.Row]) -> None:

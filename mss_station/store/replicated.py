@@ -24,9 +24,7 @@ def load_host_states(connection: Connection, condition: str = "", *parameters: i
     Raises:
         sqlite3.Error, ValueError: The table cannot be read, or is corrupt.
     """
-    states = (
-        unpack_state(content) for _, content in HOST_STATE.select(connection, f"{condition} ORDER BY 1", parameters)
-    )
+    states = (unpack_state(content) for _, content in HOST_STATE.select(connection, condition, parameters))
     return {state.number: state for state in states}
 
 

@@ -57,7 +57,7 @@ def write_spool(connection: Connection, writes: list[SpoolWrite]) -> None:
 
 def _renumber(connection: Connection, key: Values) -> None:
     """Renumber a spool of L entries as -L to -1."""
-    old = list(SPOOL.select(connection, f"{OF_RECORD} ORDER BY pos", key))
+    old = list(SPOOL.select(connection, OF_RECORD, key))
     new = [(*key, pos, *row[4:]) for pos, row in enumerate(old, -len(old))]
     if new != old:
         SPOOL.delete(connection, OF_RECORD, [key])

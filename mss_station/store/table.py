@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
-from operator import concat, itemgetter
+from operator import concat, itemgetter, lt
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
@@ -27,7 +27,7 @@ ROWS_PER_FETCH: Final = 64
 class Table:
     """A table of schema.sql. A *row* is a tuple with the values of `columns`, which begin with the primary key.
 
-    Methods that write run inside the caller's transaction. A `clause` is the SQL that follows the table's name.
+    Methods that write run inside the caller's transaction. A `clause` is a WHERE clause, or empty.
 
     Raises:
         sqlite3.Error: A statement failed.
@@ -48,6 +48,7 @@ class Table:
         self.name = name
         self.columns = columns.split(", ") if columns else list(types)
         self.key = primary_key(name)
+        self.key_of = itemgetter(slice(len(self.key)))
         self.is_counted = is_counted
         self.has_older_rows = has_older_rows
         self.has_payload = ITEM_LENGTH in self.columns
@@ -90,24 +91,34 @@ class Table:
         return False
 
     def pages(self, connection: Connection, query: str, parameters: Values = ()) -> Iterator[list[Values]]:
-        """Yield the verified results of a query that begins with the columns of `selection`, a few at a time."""
+        """Yield the verified results of a query that begins with the columns of `selection`, a few at a time.
+
+        The query must sort by the primary key. That reveals a row which appears twice, in the place of another.
+        """
+        keys: list[Values] = []
         with closing(connection.execute(query, parameters)) as cursor:
             while found := cursor.fetchmany(ROWS_PER_FETCH):
                 self.verify(connection, found)
+                keys = [*keys[-1:], *map(self.key_of, found)]
+                if not all(map(lt, keys, keys[1:])):
+                    raise Corrupt(f"the rows of {self.name} are out of order")
                 yield found
 
-    def select(self, connection: Connection, clause: str = "", parameters: Values = ()) -> Iterator[Values]:
-        """Yield the rows that `clause` selects, from a store of any format."""
+    def select(
+        self, connection: Connection, clause: str = "", parameters: Values = (), limit: int = -1
+    ) -> Iterator[Values]:
+        """Yield the rows that `clause` selects, in the order of their keys, from a store of any format."""
         selection = self.selection
         if connection.has_older_format:
             selection = older_checksums.selection(connection, self.name, [*self.columns, "checksum"])
-        for found in self.pages(connection, f"SELECT {selection} FROM {self.name} {clause}", parameters):
+        query = f"SELECT {selection} FROM {self.name} {clause} ORDER BY {', '.join(self.key)} LIMIT {limit:d}"
+        for found in self.pages(connection, query, parameters):
             yield from [values[:-1] for values in found]
 
     def all(self, connection: Connection) -> Iterator[Values]:
         """Yield all rows in the order of their keys, after checking that none is missing."""
         self.check_count(connection)
-        return self.select(connection, f"ORDER BY {', '.join(self.key)}")
+        return self.select(connection)
 
     def get(self, connection: Connection, *key: Any) -> Values | None:
         """Return the row with the primary key `key`, or None."""
@@ -131,7 +142,7 @@ class Table:
         known: list[Values] = []
         replaced: list[Values] = []
         for row in rows:
-            found = connection.execute(self._get, row[: len(self.key)]).fetchall()
+            found = connection.execute(self._get, self.key_of(row)).fetchall()
             (known if found else new).append(row)
             replaced += found
         self.verify(connection, replaced)

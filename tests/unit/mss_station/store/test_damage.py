@@ -103,8 +103,9 @@ def history(tmp_path_factory) -> History:
         ):
             store.commit(workload.batch())
     positions = [entry.position for entry in workload.image.backlog.following(0, 999)[::8]]
-    messages = [*workload.complete(), *workload.image.items]
-    return History(directory, [make_mail(9), *(workload.batch() for _ in range(8))], messages, positions)
+    later = [make_mail(9), *(workload.batch() for _ in range(8))]
+    kept = [*workload.complete(), *workload.image.items]  # `load_item` may or may not find a collected payload
+    return History(directory, later, kept, positions)
 
 
 @pytest.mark.full("0")
