@@ -305,6 +305,8 @@ def _change_keys(directory: Path) -> None:
             with suppress(FileNotFoundError):
                 os.replace(fresh / name, directory / name)
         sync_folder(directory)
+        for leftover in fresh.iterdir():  # the temporary file of a key whose creation was killed
+            leftover.unlink()
         fresh.rmdir()
     except OSError as error:
         raise KeyFileError(f"{error.filename} cannot be moved to {directory}: {error.strerror}") from error

@@ -11,14 +11,14 @@ from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.errors import StoreUnusable, UsageError
 from roamcast.mss_station.log.files import FOLDER
 from roamcast.mss_station.log.former import REPLACED
 from roamcast.mss_station.setup.backup import FILES, BackupInfo, extract_backup
 from roamcast.mss_station.setup.join_files import STORE_FILES, old_store_folder
 from roamcast.mss_station.setup.repair import close_old_log, lock_for_repair
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
-from roamcast.mss_station.system.markers import DAMAGE_MARKER, PEERS_FILE, ROLLBACK_MARKER, damage_advice
+from roamcast.mss_station.system.markers import DAMAGE_MARKER, PEERS_FILE, ROLLBACK_MARKER, damage_advice, repair_remedy
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 
@@ -50,7 +50,7 @@ def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
         staging.mkdir(mode=0o700)
         try:
             info = extract_backup(file, staging)
-            read_configuration(staging)
+            _check_readable(staging)
             _check_group(directory, info)
         except BaseException:
             shutil.rmtree(directory if is_new else staging)
@@ -67,6 +67,13 @@ def unpack(file: Path, directory: Path, wall: int) -> BackupInfo:
         sync_folder(directory)
         shutil.rmtree(staging)
     return info
+
+
+def _check_readable(staging: Path) -> None:
+    try:
+        read_configuration(staging)
+    except StoreUnusable as error:
+        raise type(error)(str(error).replace(repair_remedy(staging), "use another backup")) from None
 
 
 def _check_group(directory: Path, backup: BackupInfo) -> None:

@@ -150,6 +150,13 @@ def test_a_store_that_was_destroyed_leaves_nothing_to_move(tmp_path: Path, stati
     assert read_station(tmp_path).info.slot == 7 and (tmp_path / STORE_NAME).exists()
 
 
+def test_a_half_written_key_does_not_stop_a_rejoin(tmp_path: Path, station: StationConfig) -> None:
+    (tmp_path / "joining").mkdir()
+    (tmp_path / "joining" / ".curve.key.0badf00d").touch()
+    complete(tmp_path, begin_rejoin(tmp_path), 7, "fleet", store_of(tmp_path))
+    assert not (tmp_path / "joining").exists()
+
+
 def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig) -> None:
     record = StationRecord("dale", 4, 1, HOSTS, STATIONS, (station.info.key,), (station.info.signing_key,))
     keys.begin(tmp_path, record)
