@@ -1,12 +1,16 @@
-"""Crash points inside ``mss-station join``: the process kills itself with SIGKILL when it reaches a stage."""
+"""Crash points inside ``mss-station join`` and ``recover``: the process kills itself with SIGKILL at a stage."""
 
 from __future__ import annotations
 
 import os
 import signal
+import sys
 from typing import Any
 
+from roamcast.mss_station.cli import main
 from roamcast.mss_station.setup import init, join, join_files
+
+FILE_EVENTS = ("os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "sqlite3.connect")
 
 
 def _die(*_: Any, **__: Any) -> None:
@@ -32,3 +36,15 @@ def die_at(stage: str) -> None:
         "station.toml": (join_files, join_files._forget),
     }[stage]
     setattr(owner, function.__name__, _die_after_request if stage == "asked" else _die)
+
+
+def run_until_step(name: str, count: int, arguments: list[str]) -> int:
+    """Run a command, and die before the `count`-th operation on a file whose path contains `name`."""
+    steps = iter(range(count - 1))
+
+    def watch(event: str, values: tuple[Any, ...]) -> None:
+        if event in FILE_EVENTS and name in f"{event} {values}" and next(steps, None) is None:
+            _die()
+
+    sys.addaudithook(watch)
+    return main(arguments)
