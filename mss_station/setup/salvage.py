@@ -55,8 +55,7 @@ def salvage_tail(directory: Path, own: StationInfo) -> list[PutTail]:
 
     def read(connection: Connection) -> None:
         # One query for each row, because rows that are fetched together fail together.
-        following = "WHERE id > ? ORDER BY id LIMIT 1"
-        while row := next(LOG_TAIL.select(connection, following, (tail[-1].id if tail else 0,)), None):
+        while row := next(LOG_TAIL.select(connection, "WHERE id > ?", (tail[-1].id if tail else 0,), limit=1), None):
             part = PutTail(*row)
             decode_tail(part.events)
             if tail and part.id != tail[-1].id + 1:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -41,9 +42,14 @@ def damage(store: Path) -> None:
         file.write(bytes(range(256)) * 64)
 
 
+@pytest.mark.parametrize("by_hand", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.parametrize("spoil", [lose, fill_with_garbage, damage])
 def test_a_station_without_its_store_joins_again_as_its_error_says(
-    make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str], spoil: Callable[[Path], None]
+    make_group: MakeGroup,
+    until: Until,
+    capsys: pytest.CaptureFixture[str],
+    spoil: Callable[[Path], None],
+    by_hand: bool,
 ) -> None:
     group = make_group(2)
     for name in group.names:
@@ -53,12 +59,13 @@ def test_a_station_without_its_store_joins_again_as_its_error_says(
     spoil(group.path("s2") / STORE_NAME)
     with Station(group.path("s2")) as station, pytest.raises(StoreError) as caught:
         station.run()
-    first = "mss-station stations retire DIR ID --lost"
-    then = "mss-station join DIR TOKEN --rejoin"
-    assert str(caught.value).index(first) < str(caught.value).index(then)
+    command = shlex.split(str(caught.value).partition("mss-station ")[2])
+    assert command == ["recover", str(group.path("s2"))]
     until(lambda: not group.running["s1"].link("s2")["linked"])
-    assert text(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
-    code, printed = text(capsys, ["join", str(group.path("s2")), invite(group), "--rejoin"])
+    if by_hand:  # as earlier releases advised
+        assert text(capsys, ["stations", "retire", str(group.path("s1")), "s2", "--lost"])[0] == 0
+        command = ["join", str(group.path("s2")), invite(group), "--rejoin"]
+    code, printed = text(capsys, command)
     assert code == 0 and "station s2.2" in printed
     again = group.start("s2")
     until(lambda: again.status()["group"]["serving"])

@@ -78,7 +78,7 @@ def test_a_changed_value_is_detected(directory: Path, identity: StationIdentity,
     with pytest.raises(StoreDamaged) as caught:
         READERS[table](directory)
     assert table in str(caught.value) and "checksum is wrong" in str(caught.value)
-    assert "Restore an undamaged copy" in str(caught.value)
+    assert "mss-station recover" in str(caught.value)
     if table == "lan_entry":
         with Store.open(directory, identity) as store, pytest.raises(StoreDamaged, match=table):
             store.load()
