@@ -223,12 +223,12 @@ class Retention:
         head = None
         deleted = []
         cost = WRITE_COST
-        for backlog_entry in queues.read(audience, queues.queues[audience].head.position - 1):
-            if cost >= TICK_BUDGET or limits.is_needed(backlog_entry.row, audience):
-                head = backlog_entry
+        for message in queues.messages(audience, queues.queues[audience].head.position - 1, 0):
+            if cost >= TICK_BUDGET or limits.is_needed(message, audience):
+                head = next(queues.read(audience, message.position - 1, 1))
                 break
-            deleted.append(backlog_entry)
-            cost += 2 * ENTRY_COST + backlog_entry.row.held // BYTES_PER_COST
+            deleted.append(message)
+            cost += 2 * ENTRY_COST + (0 if message.lean else message.size) // BYTES_PER_COST
         self.station.persist(queues.trim(audience, deleted, head))
         return cost
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 from itertools import chain, islice
 
 from roamcast.middleware.custody.floors import FloorCache, lowest
-from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogMessage
 from roamcast.middleware.model.host_state import Change, HostState
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, Row, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.station import StationState
@@ -76,7 +76,7 @@ class RetentionLimits:
         state = self._station.registry.states.get(host)
         return None if state is None or state.has_expired or self._station.has_left(host) else state
 
-    def is_needed(self, row: Row, audience: int) -> bool:
+    def is_needed(self, row: Row | BacklogMessage, audience: int) -> bool:
         """Return whether the delivered entry `row`, which belongs to `audience`, must be kept.
 
         For a broadcast or topic message with an alias, the answer may be a needless True until `check_aliases`.
@@ -85,7 +85,7 @@ class RetentionLimits:
             return True
         if audience >= NOBODY:
             limit = self._limits[audience] if audience in self._limits else self._inherited_limit(audience)
-            return not self._station.duplicates.covers(limit, row) and row.id not in self._released
+            return not self._station.duplicates.covers(limit, row) and (row.slot, row.n) not in self._released
         state = self._active_state(-audience)
         if state is None:
             return False
@@ -93,7 +93,7 @@ class RetentionLimits:
             return row.position in self._change_positions(state)
         return self._needs(state, row)
 
-    def _needs(self, state: HostState, row: Row) -> bool:
+    def _needs(self, state: HostState, row: Row | BacklogMessage) -> bool:
         """Return whether a host in the audience of the message `row` needs it.
 
         A message that another station has refused is kept only for this station's hosts. The station of any other

@@ -65,7 +65,7 @@ class BacklogEntry(NamedTuple):
 
 
 class BacklogMessage(NamedTuple):
-    """The part of a `BacklogEntry` and its `Row` that a host's stream needs. It is read in half the time."""
+    """The part of a `BacklogEntry` that a host's stream and trimming need. It is read in half the time."""
 
     position: int
     audience: int

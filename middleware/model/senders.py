@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
+from roamcast.middleware.model.backlog import BacklogMessage
 from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind, Row
 
 Hosts = Container[int] | None
@@ -59,7 +60,7 @@ class SenderBytes:
         elif row.kind is Kind.REFUSED:
             self.refusals[row.host] = self.refusals.get(row.host, 0) + row.size
 
-    def remove(self, row: Row) -> None:
+    def remove(self, row: Row | BacklogMessage) -> None:
         """Stop counting an entry that was added."""
         if row.kind in MESSAGE_KINDS and (left := self.by_host.pop(row.host) - row.size):
             self.by_host[row.host] = left

@@ -60,7 +60,7 @@ class Duplicates:
         """Return whether a duplicate of the message `row` has been delivered."""
         return (row.host, row.incarnation, row.number) in self._aliases
 
-    def was_refused(self, row: Row) -> bool:
+    def was_refused(self, row: Row | BacklogMessage) -> bool:
         """Return whether another station has refused the message `row`, which is not itself a refusal."""
         aliases = self._aliases.get((row.host, row.incarnation, row.number), ())
         is_accepted = row.kind is not Kind.REFUSED and row.kind not in STATION_KINDS

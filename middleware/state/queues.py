@@ -153,12 +153,12 @@ class Queues:
             entries.append(added)
         return self.track(PutBacklog(tuple(entries)))
 
-    def trim(self, audience: int, deleted: Iterable[BacklogEntry], head: BacklogEntry | None) -> Write:
+    def trim(self, audience: int, deleted: Iterable[BacklogMessage], head: BacklogEntry | None) -> Write:
         """Delete the entries `deleted` of `audience`: those before `head`, or all of them if it is None."""
         if self._senders is not None:
-            for backlog_entry in deleted:
-                if self._counted_to is None or backlog_entry.position <= self._counted_to:
-                    self._senders.remove(backlog_entry.row)
+            for message in deleted:
+                if self._counted_to is None or message.position <= self._counted_to:
+                    self._senders.remove(message)
         queue = self.queues[audience]
         rank, offset = (queue.end_rank, queue.end_offset) if head is None else (head.rank, head.offset)
         self.entries -= rank - queue.head.rank

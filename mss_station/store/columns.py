@@ -120,8 +120,6 @@ def row(key: int, position: int | None, header: tuple[Any, ...]) -> Row:
     hlc, kind, host, incarnation, number, epoch, cursor, addressee, pairs, timestamp, expires, crc, size = header
     slot, n = key >> NUMBER_BITS, key & NUMBER_MASK
     lean = crc < 0
-    if lean and size:
-        raise Corrupt(f"message ({slot}, {n}) is marked as header-only but has a payload")
     return Row(  # positional arguments, because this runs for every entry that is read
         slot,
         n,
@@ -134,13 +132,20 @@ def row(key: int, position: int | None, header: tuple[Any, ...]) -> Row:
         (epoch, cursor),
         addressee,
         None if lean or size else item(key, crc, b""),
-        -crc if lean else size,
+        absent_size(key, crc, size) if lean else size,
         position,
         lean,
         None,
         timestamp,
         expires,
     )
+
+
+def absent_size(key: int, checksum: int, length: int) -> int:
+    """Return the size of the payload that a header-only entry lacks. `length` is that of its stored `item`."""
+    if length:
+        raise Corrupt(f"message {message_id(key)} is marked as header-only but has a payload")
+    return -checksum
 
 
 def item_columns(item: bytes) -> tuple[int, int, bytes]:

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 
 from roamcast.middleware.errors import Error, InvariantError
 from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnusable, StoreUnwritable
+from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.reserve import free_bytes
 from roamcast.mss_station.system.markers import repair_remedy
 
@@ -42,6 +43,30 @@ def translate_errors(path: Path, work: Callable[[], T]) -> T:
         raise failure(error, path) from error
     except (ValueError, TypeError, struct.error) as error:
         raise damaged(path, str(error)) from error
+
+
+class Guard:
+    """The error handling of an open store. Once damage has been found, nothing more is written."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self.unusable: StoreUnusable | None = None
+        """The reason for which the store must not be changed."""
+
+    def run(self, work: Callable[[], T]) -> T:
+        """Return the result of `work`. Raises as `translate_errors`."""
+        try:
+            return translate_errors(self._path, work)
+        except StoreDamaged as error:
+            self.unusable = error
+            raise
+
+    def translate(self, error: sqlite3.Error | Corrupt) -> Exception:
+        """Return the error to raise for a failed transaction."""
+        result = damaged(self._path, str(error)) if isinstance(error, Corrupt) else failure(error, self._path)
+        if isinstance(result, StoreDamaged):
+            self.unusable = result
+        return result
 
 
 def failure(error: sqlite3.Error, path: Path) -> Exception:

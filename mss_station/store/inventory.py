@@ -12,7 +12,6 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import compress
 from typing import Final
 
 from roamcast.mss_station.store.checksums import Corrupt
@@ -59,8 +58,8 @@ def add(connection: sqlite3.Connection, lists: Lists) -> None:
 def remove(connection: sqlite3.Connection, lists: Lists) -> None:
     """Remove keys, inside the caller's transaction."""
     blocks = list(_blocks(lists))
-    connection.executemany(REMOVE_BLOCK, blocks)
-    connection.executemany(REMOVE_BITS, blocks)
+    if connection.executemany(REMOVE_BLOCK, blocks).rowcount < len(blocks):
+        connection.executemany(REMOVE_BITS, blocks)
 
 
 def clear(connection: sqlite3.Connection) -> None:
@@ -122,9 +121,9 @@ def _blocks(lists: Lists) -> Iterator[tuple[int, int, int, int]]:
             base = block * BLOCK_KEYS
             end = bisect_left(keys, base + BLOCK_KEYS, start)
             if keys[end - 1] - keys[start] == end - start - 1:  # consecutive
-                bits = (1 << end - start) - 1 << offset
+                bits = ((1 << (end - start)) - 1) << offset
             else:
-                bits = sum([1 << key - base for key in keys[start:end]])
+                bits = sum([1 << (key - base) for key in keys[start:end]])
             yield kind, owner, block, bits
             start = end
 
@@ -134,6 +133,7 @@ def _keys(block: int, bits: int) -> range | list[int]:
     if type(block) is not int or type(bits) is not int or bits <= 0:
         raise Corrupt(f"block {block!r} of the inventory is corrupt")
     base = block * BLOCK_KEYS
-    lowest = (bits & -bits).bit_length() - 1
-    span = range(base + lowest, base + bits.bit_length())
-    return span if len(span) == bits.bit_count() else list(compress(span, map("1".__eq__, bin(bits >> lowest)[::-1])))
+    if "01" not in f"{bits:b}":  # consecutive
+        end = base + bits.bit_length()
+        return range(end - bits.bit_count(), end)
+    return [key for key, digit in enumerate(reversed(f"{bits:b}"), base) if digit == "1"]

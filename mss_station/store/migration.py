@@ -131,7 +131,8 @@ def _from_8(connection: Connection) -> None:
     for table in tables.ALL:
         if table.has_payload and "item_checksum" not in stored_columns(connection, table.name):
             connection.execute(f"ALTER TABLE {table.name} RENAME COLUMN checksum TO item_checksum")
-        _add_column(connection, table.name, "checksum")
+        for column in table.checksum_columns:
+            _add_column(connection, table.name, column)
         if missing := set(column_types(table.name)) - stored_columns(connection, table.name):
             raise ValueError(f"the table {table.name} lacks the column {min(missing)}")
         if not table.has_older_rows:

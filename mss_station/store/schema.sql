@@ -93,7 +93,8 @@ CREATE TABLE backlog (
     item_checksum INTEGER NOT NULL,
     item BLOB NOT NULL,
     expires INTEGER NOT NULL DEFAULT 0,
-    checksum INTEGER                    -- NULL: archived before format 9, and therefore not in the inventory
+    checksum INTEGER,                   -- NULL: archived before format 9, and therefore not in the inventory
+    excerpt_checksum INTEGER            -- the same for the columns that a host's stream reads (tables.py)
 );
 CREATE UNIQUE INDEX backlog_by_id ON backlog (id);
 CREATE INDEX backlog_by_audience ON backlog (audience);  -- each index entry ends with the position

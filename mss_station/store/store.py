@@ -28,14 +28,19 @@ from roamcast.middleware.model.config_records import Entry, LanImage, PutFound, 
 from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.rows import MessageId
 from roamcast.middleware.model.writes import DurableState
-from roamcast.mss_station.errors import StoreFull, StoreNotCommitted, StoreUnusable, StoreUnwritable
+from roamcast.mss_station.errors import StoreFull, StoreNotCommitted, StoreUnwritable
 from roamcast.mss_station.store import columns, opening
 from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.collection import RowCollector
 from roamcast.mss_station.store.compaction import compact
-from roamcast.mss_station.store.failures import damaged, database_replaced, failure, log_replaced, translate_errors
+from roamcast.mss_station.store.failures import (
+    Guard,
+    database_replaced,
+    log_replaced,
+    translate_errors,
+)
 from roamcast.mss_station.store.lan import (
     load_entries,
     load_found,
@@ -84,10 +89,10 @@ class Store:
         self._reserve = Reserve(directory)
         self._space = Space(connection, self._path, self._reserve)
         self._secure_deletion = SecureDeletion(connection, self._space)
-        self._backlog = StoredBacklog(connection, self._path)
+        self._guard = Guard(self._path)
+        self._backlog = StoredBacklog(connection, self._guard)
         self._snapshot_hosts: LoadedHosts | None = None
         """The hosts that have been read ahead of the next `load`, if the last one found the station joining."""
-        self._unusable: StoreUnusable | None = None
         try:
             self._files = OpenFiles(self._path)
         except OSError as error:
@@ -135,7 +140,7 @@ class Store:
 
     def set_durability(self, durability: Durability) -> None:
         """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""
-        translate_errors(self._path, lambda: opening.set_durability(self._connection, durability))
+        self._guard.run(lambda: opening.set_durability(self._connection, durability))
 
     def load(self, *, with_lan: bool = True) -> DurableState:
         """Return the committed state, with `item` set to None for non-empty payloads (see `load_item`).
@@ -147,7 +152,7 @@ class Store:
             StoreDamaged: The content is corrupt.
         """
         with long_lived():
-            return translate_errors(self._path, lambda: self._load(with_lan))
+            return self._guard.run(lambda: self._load(with_lan))
 
     def _load(self, with_lan: bool) -> DurableState:
         hosts = self._snapshot_hosts or LoadedHosts(self._connection)
@@ -157,15 +162,15 @@ class Store:
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""
-        return translate_errors(self._path, lambda: load_tail(self._connection))
+        return self._guard.run(lambda: load_tail(self._connection))
 
     def load_mail(self, own: int) -> MailImage:
         """Return all station mail, including bodies. `own` is this station's slot. Raises as `load`."""
-        return translate_errors(self._path, lambda: load_mail(self._connection, own))
+        return self._guard.run(lambda: load_mail(self._connection, own))
 
     def load_mail_lost(self) -> dict[int, tuple[int, ...]]:
         """Return the numbers of lost station mail not yet reported, by addressee. Raises as `load`."""
-        return translate_errors(self._path, lambda: load_mail_lost(self._connection))
+        return self._guard.run(lambda: load_mail_lost(self._connection))
 
     def load_item(self, slot: int, n: int) -> bytes | None:
         """Return the payload of message (slot, n) from the log, the backlog or the spools, or None if none has it.
@@ -176,12 +181,12 @@ class Store:
             StoreDamaged: The checksum is wrong. The payload must not be delivered, and the process must end.
             StoreUnwritable, StoreBusy: The payload could not be read.
         """
-        return translate_errors(self._path, lambda: find_payload(self._connection, columns.message_key(slot, n)))
+        return self._guard.run(lambda: find_payload(self._connection, columns.message_key(slot, n)))
 
     def load_archived_items(self, messages: Sequence[MessageId]) -> dict[MessageId, bytes]:
         """Return the payloads of those `messages` that are in the backlog, in few queries. Raises as `load_item`."""
         ids = {columns.message_key(*message): message for message in messages}
-        items = translate_errors(self._path, lambda: find_archived(self._connection, list(ids)))
+        items = self._guard.run(lambda: find_archived(self._connection, list(ids)))
         return {message: items[key] for key, message in ids.items() if key in items}
 
     def commit(self, writes: Sequence[StoreWrite]) -> None:
@@ -231,11 +236,11 @@ class Store:
         """
         self._check_files()
         try:
-            busy = self.remove_dropped() or translate_errors(
-                self._path, lambda: self._secure_deletion.step(now) or self._space.shrink_gradually(now)
+            busy = self.remove_dropped() or self._guard.run(
+                lambda: self._secure_deletion.step(now) or self._space.shrink_gradually(now)
             )
             if self._snapshot_hosts is not None:
-                busy |= translate_errors(self._path, self._snapshot_hosts.refresh)
+                busy |= self._guard.run(self._snapshot_hosts.refresh)
         except StoreNotCommitted:
             busy = False
         return now + (STEP_INTERVAL if busy else SAMPLE_INTERVAL)
@@ -247,8 +252,8 @@ class Store:
     scrub_soon = start_secure_deletion  # released name
 
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
-        if self._unusable is not None:
-            raise self._unusable
+        if self._guard.unusable is not None:
+            raise self._guard.unusable
         try:
             self._transact(parts)
         except StoreFull:
@@ -264,14 +269,14 @@ class Store:
 
     def _check_files(self) -> None:
         """Raise StoreUnusable if the database or its log is no longer in the directory, after saving the log."""
-        if self._unusable is None and (file := self._files.replaced()) is not None:
+        if self._guard.unusable is None and (file := self._files.replaced()) is not None:
             try:
                 is_saved = self._space.copy_wal()  # SQLite still has both files open
             except sqlite3.Error:
                 is_saved = False
-            self._unusable = database_replaced(file) if file.name == STORE_NAME else log_replaced(file, is_saved)
-        if self._unusable is not None:
-            raise self._unusable
+            self._guard.unusable = database_replaced(file) if file.name == STORE_NAME else log_replaced(file, is_saved)
+        if self._guard.unusable is not None:
+            raise self._guard.unusable
 
     def _transact(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         connection = self._connection
@@ -299,12 +304,10 @@ class Store:
         except BaseException as error:
             if connection.in_transaction:
                 connection.execute("ROLLBACK")
-            if isinstance(error, Corrupt):
-                raise damaged(self._path, str(error)) from error
             if isinstance(error, sqlite3.IntegrityError):  # a bug, unless a damaged key has caused the conflict
-                translate_errors(self._path, lambda: verify(connection, self._path))
-            if isinstance(error, sqlite3.Error):
-                raise failure(error, self._path) from error
+                self._guard.run(lambda: verify(connection, self._path))
+            if isinstance(error, sqlite3.Error | Corrupt):
+                raise self._guard.translate(error) from error
             raise
         now = time.monotonic()
         self._sync_times.add(now - began, time.thread_time() - cpu_before, now)
@@ -327,7 +330,7 @@ class Store:
         Raises:
             StoreFull, StoreUnwritable: The log could not be copied and is unchanged.
         """
-        return translate_errors(self._path, self._space.truncate_wal)
+        return self._guard.run(self._space.truncate_wal)
 
     def compact(self) -> None:
         """Rebuild the database, so that its files hold nothing that has been deleted. This blocks until it is done.
@@ -338,7 +341,7 @@ class Store:
         """
         while self.remove_dropped():
             pass
-        translate_errors(self._path, lambda: compact(self._connection, self._path, self._space))
+        self._guard.run(lambda: compact(self._connection, self._path, self._space))
 
     def has_reserve(self) -> bool:
         """Return whether the reserve file exists at its full size."""
@@ -361,7 +364,7 @@ class Store:
             return True
         if self._reserve.missing_bytes() <= self.unused_bytes():
             try:
-                translate_errors(self._path, lambda: self._space.shrink(SHRINK_PAGES))
+                self._guard.run(lambda: self._space.shrink(SHRINK_PAGES))
                 self.checkpoint()
             except StoreNotCommitted:
                 return False
@@ -369,7 +372,7 @@ class Store:
 
     def found_count(self) -> int:
         """Return the number of configuration entries in lost+found (see `read_found`)."""
-        return translate_errors(self._path, lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
+        return self._guard.run(lambda: int(self._connection.execute(COUNT_FOUND).fetchone()[0]))
 
     def free_space(self) -> int:
         """Return the free bytes on the store's volume, not counting `unused_bytes`."""
@@ -385,11 +388,11 @@ class Store:
 
     def unused_bytes(self) -> int:
         """Return the bytes in free pages of the database, which new rows use first."""
-        return translate_errors(self._path, self._space.unused_bytes)
+        return self._guard.run(self._space.unused_bytes)
 
     def close(self) -> None:
         """Checkpoint and close the database. Committed writes are durable even without this call."""
-        if self._unusable is None:
+        if self._guard.unusable is None:
             with suppress(sqlite3.Error):  # the next start repeats it
                 self._secure_deletion.finish()
         with self._files.released():

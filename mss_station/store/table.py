@@ -34,7 +34,16 @@ class Table:
         ValueError: The table is corrupt.
     """
 
-    def __init__(self, name: str, columns: str = "", *, is_counted: bool = True, has_older_rows: bool = False) -> None:
+    def __init__(
+        self,
+        name: str,
+        columns: str = "",
+        *,
+        is_counted: bool = True,
+        has_older_rows: bool = False,
+        checksum: str = "checksum",
+        excerpt: Table | None = None,
+    ) -> None:
         """Describe the table `name`.
 
         Args:
@@ -42,6 +51,8 @@ class Table:
             columns: All columns but `checksum`, if their order differs from the schema's or one is a payload.
             is_counted: Whether `row_count` has the number of rows.
             has_older_rows: Whether the rows from before format 9 remain without a checksum.
+            checksum: The column with the checksum.
+            excerpt: Some of the same columns with a checksum of their own, which this table writes too.
         """
         types = column_types(name)
         del types["checksum"]
@@ -53,18 +64,20 @@ class Table:
         self.has_older_rows = has_older_rows
         self.has_payload = ITEM_LENGTH in self.columns
         self.width = len(self.columns)
-        self.selection = ", ".join([*self.columns, "checksum"])
+        self.selection = ", ".join([*self.columns, checksum])
         self.by_key = "WHERE " + " AND ".join(f"{column} = ?" for column in self.key)
         self.checksums = RowChecksum([types.get(column, INTEGER) for column in self.columns]).of
         self._stored_checksum = itemgetter(self.width)
         self._get = f"SELECT {self.selection} FROM {name} {self.by_key}"
+        self.checksum_columns: list[str] = [checksum, *(excerpt.checksum_columns if excerpt else ())]
+        self._excerpt = excerpt and (excerpt, itemgetter(*map(self.columns.index, excerpt.columns)))
 
-        written = ["checksum", *self.columns, *["item"] * self.has_payload]
+        written = [*self.checksum_columns, *self.columns, *["item"] * self.has_payload]
         places = {column: f"?{number}" for number, column in enumerate(written, 1) if column != ITEM_LENGTH}
         self._insert = f"INSERT INTO {name} ({', '.join(places)}) VALUES ({', '.join(places.values())})"
         condition = " AND ".join(f"{column} = {places.pop(column)}" for column in self.key)
         if has_older_rows:  # these stay without a checksum, because they are not in the inventory
-            places["checksum"] = "CASE WHEN checksum IS NOT NULL THEN ?1 END"
+            places |= {one: f"CASE WHEN {one} IS NOT NULL THEN {places[one]} END" for one in self.checksum_columns}
         self._update = f"UPDATE {name} SET ({', '.join(places)}) = ({', '.join(places.values())}) WHERE {condition}"
 
     def verify(self, connection: Connection, found: Sequence[Values]) -> None:
@@ -84,10 +97,12 @@ class Table:
         return f"row {row[0]!r:.200}"
 
     def _is_intact(self, connection: Connection, row: Values, checksum: Any) -> bool:
+        if checksum is None and self.has_older_rows:
+            return True
         with suppress(TypeError, struct.error):
             if connection.has_older_format:
                 return older_checksums.is_intact(connection, self.name, row, checksum)
-            return self.checksums([row]) == [checksum] or (checksum is None and self.has_older_rows)
+            return self.checksums([row]) == [checksum]
         return False
 
     def pages(self, connection: Connection, query: str, parameters: Values = ()) -> Iterator[list[Values]]:
@@ -187,10 +202,13 @@ class Table:
         if not rows:
             return 0
         try:
-            checksums = self.checksums(rows)
+            checksums = [self.checksums(rows)]
+            if self._excerpt:
+                excerpt, extract = self._excerpt
+                checksums.append(excerpt.checksums(list(map(extract, rows))))
         except (TypeError, struct.error) as error:  # the caller would take these for damage
             raise InvariantError(f"a value does not fit its column in {self.name}: {error}") from error
-        return connection.executemany(statement, map(concat, zip(checksums), rows)).rowcount
+        return connection.executemany(statement, map(concat, zip(*checksums, strict=True), rows)).rowcount
 
     def _add_to_count(self, connection: Connection, rows: int) -> None:
         if rows and self.is_counted:

@@ -13,10 +13,21 @@ _HEADER: Final = (
 )
 _QUEUE: Final = "audience, cut, queue_rank, queue_offset, family_rank, family_offset"
 
+BACKLOG_EXCERPT: Final = Table(
+    "backlog",
+    f"position, audience, id, kind, host, incarnation, number, expires, {_PAYLOAD}",
+    is_counted=False,
+    has_older_rows=True,
+    checksum="excerpt_checksum",
+)
+"""The columns of a `BacklogMessage`. Reading whole rows to verify them would make a drain a third more expensive."""
+
 # Counting these rows would add a page to nearly every commit. A missing one shows in other ways: by the counters of
 # `stream`, by the inventory, and as a gap in the delivery log.
 MESSAGE: Final = Table("message", f"id, position, {_HEADER}", is_counted=False)
-BACKLOG: Final = Table("backlog", f"position, {_QUEUE}, id, {_HEADER}", is_counted=False, has_older_rows=True)
+BACKLOG: Final = Table(
+    "backlog", f"position, {_QUEUE}, id, {_HEADER}", is_counted=False, has_older_rows=True, excerpt=BACKLOG_EXCERPT
+)
 LOG_TAIL: Final = Table("log_tail", is_counted=False)
 
 SPOOL_ITEM: Final = Table("spool_item", f"id, {_PAYLOAD}")
@@ -47,4 +58,4 @@ MAIL_ACKED: Final = Table("mail_acked")
 MAIL_RETIRED: Final = Table("mail_retired")
 MAIL_LOST: Final = Table("mail_lost")
 
-ALL: Final = [value for value in list(globals().values()) if isinstance(value, Table)]
+ALL: Final = [value for value in list(globals().values()) if isinstance(value, Table) and value is not BACKLOG_EXCERPT]

@@ -25,13 +25,18 @@ def verify(connection: Connection, path: Path) -> None:
     opening.check_pages_and_indexes(connection, path)
     for table in tables.ALL:
         if stored_columns(connection, table.name):
-            for _ in table.all(connection):
-                pass
+            _verify_rows(connection, table)
             if table.has_payload:
                 _verify_payloads(connection, table)
     if not connection.has_older_format:
+        _verify_rows(connection, tables.BACKLOG_EXCERPT)
         check_log(connection)
         _verify_inventory(connection)
+
+
+def _verify_rows(connection: Connection, table: Table) -> None:
+    for _ in table.all(connection):
+        pass
 
 
 def _verify_payloads(connection: Connection, table: Table) -> None:

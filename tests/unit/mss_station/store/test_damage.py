@@ -43,6 +43,12 @@ class Member(Workload):
         return PutView(replace(super().put_view().view, sponsor=0))
 
 
+def stream(store, audience, after, limit):
+    """Return backlog messages with the payloads that a host would get."""
+    messages = store._backlog.messages(audience, after, limit)
+    return [one._replace(item=one.item or store.load_item(one.slot, one.n)) for one in messages]
+
+
 @dataclass
 class History:
     """A store in which every table has rows, and the writes that follow."""
@@ -62,6 +68,7 @@ class History:
             yield ("cut", after), partial(backlog.cut_at, after)
             for audience in (*AUDIENCES, WILDCARD):
                 yield ("audience", audience, after), partial(backlog.of_audience, audience, after, limit)
+                yield ("messages", audience, after), partial(stream, store, audience, after, limit)
         for slot in range(SLOTS):
             yield ("stream", slot), partial(backlog.of_stream, slot, 0, 999)
         for message in self.messages:
@@ -81,6 +88,7 @@ class History:
             damage(directory / STORE_NAME)
             store._connection.execute("PRAGMA shrink_memory")  # empties the page cache
             read_all(store, "at once")
+            store._guard.unusable = None  # a station may write before it has read the damaged part
             for writes in self.later:
                 store.commit(writes)
             read_all(store, "later")
@@ -169,7 +177,9 @@ def test_a_row_that_an_index_hides_is_noticed(directory, make_row, index, length
         with pytest.raises(StoreDamaged):
             search[index](0, 9)
         with pytest.raises(StoreDamaged):
-            store.commit([TrimBacklog(AUDIENCES[-1], length)])
+            store.commit([DropHost(4)])
+    with Store.open(directory, IDENTITY) as store, pytest.raises(StoreDamaged):
+        store.commit([TrimBacklog(AUDIENCES[-1], length)])
     assert len(query(directory, "SELECT item FROM backlog")) == length
 
 
