@@ -344,6 +344,12 @@ class Station:
         if set_drafts_aside(opened):
             opened = load_store(self._path, config, opened.store)
         store, image, registry = opened.store, opened.image, opened.registry
+        if store.is_in_doubt():
+            _log.warning(
+                "store_in_doubt: the write-ahead log in %s was torn by a crash or is damaged, so confirmed messages "
+                "may be missing; a station with peers waits until all of them have answered",
+                self._path,
+            )
         check_membership(own, registry.own_record(), image.view)
         starts = record_start(opened, own.slot)
         replicator = ConfigReplicator(own=own, image=image.lan, signer=signer, registry=registry, metrics=metrics)

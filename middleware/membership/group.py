@@ -34,6 +34,8 @@ class Group:
         """The time at which the view was last sent to each non-member, by slot."""
         self._uncopied = set(station.fifo.peers if station.fifo.copies < 2 else ())
         """The peers whose entries have not been seen to arrive here since one copy was last in force."""
+        self.is_store_in_doubt = False
+        """Whether this station may have lost its last commits, and its peers have yet to rule that out."""
 
     # ---- commands ----
 
@@ -122,9 +124,10 @@ class Group:
         """Return whether a station may have the only copy of an acknowledged entry.
 
         That is so with one copy in force, and after an earlier removal until the entries of that time are stable.
+        It is also so while this store is in doubt, because the other copy may have been here.
         """
         fifo = self.station.fifo
-        if fifo.copies < 2 or view.closed.keys() != view.final.keys():
+        if fifo.copies < 2 or self.is_store_in_doubt or view.closed.keys() != view.final.keys():
             return True
         return not all(covers(fifo.stable, view.void(view.final[slot].floor)) for slot in view.lost)
 

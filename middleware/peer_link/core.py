@@ -21,7 +21,7 @@ of `WentBack` therefore compares the report with its current counters, and resen
 that has passed this check is exempt from it, because a store cannot roll back while its process runs.
 
 After a start, the station assigns no numbers until all peers have answered, or until one has and `SETTLE` has given the
-others time to object.
+others time to object. If its store may lack commits, the driver waits until no member is `awaited`.
 """
 
 from __future__ import annotations
@@ -257,6 +257,11 @@ class Links:
         answered = sum(peer.ever_answered for peer in self._peers.values())
         settled = self._first_sent_at is not None and now >= self._first_sent_at + SETTLE
         return answered == len(self._peers) or (answered > 0 and settled)
+
+    def awaited(self, slots: Sequence[int]) -> list[int]:
+        """Return the peers among `slots` that have not checked this store since the start; none with `alone`."""
+        checked = {self._me.slot, *(slot for slot, peer in self._peers.items() if peer.ever_answered)}
+        return [] if self._alone else [slot for slot in slots if slot not in checked]
 
     def next_deadline(self) -> int | None:
         """Return when `run_timers` must be called next; None without peers."""

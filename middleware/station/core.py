@@ -620,9 +620,14 @@ class StationCore:
         """Set, by the slot of a lost station, the newest station that has its key for hosts."""
         self.station.replacements = replacements
 
+    def doubt_store(self) -> None:
+        """Note that the store may lack its last commits. Until `set_linked`, the loss of a peer then causes a gap."""
+        self.group.is_store_in_doubt = True
+
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
         self.station.linked = True
+        self.group.is_store_in_doubt = False
         for session in list(self.station.channels.values()):
             if session.record.session_confirmed:
                 self.presence.confirmed(session)  # "online" precedes the messages that have waited

@@ -121,6 +121,10 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     if (lead := intake.wrong_clock_lead) is not None:
         off = f"{round(abs(lead) / SECOND)} s {'ahead of' if lead > 0 else 'behind'}"
         yield Reason.CLOCK_WRONG, f"the clock of this station is {off} those of its peers; synchronise it"
+    if intake.awaited_witnesses:
+        cause = "the write-ahead log was torn or damaged, so every peer must confirm that the store lacks nothing"
+        remedy = "declare a station that will never return lost with `mss-station stations retire ID --lost`"
+        yield Reason.AWAITING_PEER, f"{cause}; start or reconnect {', '.join(intake.awaited_witnesses)}, or {remedy}"
     if intake.awaits_peer:
         remedy = (
             "start a peer, or wait for one; if their addresses have changed, list the new ones under [routes] in "

@@ -176,6 +176,7 @@ class Sampler:
             catching_up=self._catching_up.obstacle(),
             is_retiring=bool(core.view.retiring),
             awaits_peer=not engine.is_linked,
+            awaited_witnesses=engine.awaited_witnesses(),
             is_log_stalled=self._log.stall_reason is not None,
             is_disk_low=engine.is_disk_low,
             backpressure=engine.backpressure_reason() or core.backpressure_reason(),

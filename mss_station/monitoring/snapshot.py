@@ -38,6 +38,8 @@ class Intake:
     is_retiring: bool = False
     awaits_peer: bool = False
     """Whether the check for a rolled-back store still needs a peer's answer."""
+    awaited_witnesses: tuple[str, ...] = ()
+    """The ids of the peers that must all answer, because the store may lack its last commits."""
     is_log_stalled: bool = False
     is_disk_low: bool = False
     backpressure: str | None = None

@@ -110,6 +110,7 @@ class Engine:
         self.settings = registry.settings()
         self.is_linked = False
         """Whether enough peers have answered since the start that this station may assign message numbers."""
+        self._is_store_in_doubt = store.is_in_doubt()
 
         self._group_clock = peers.live.group_clock
         self._group_clock.set_peers([info.slot for info in registry.stations()])
@@ -477,15 +478,31 @@ class Engine:
             self.is_linked = True
             self.open_tick()
             self.core.set_linked()
+            if self._is_store_in_doubt:
+                self.after_commit(self._clear_doubt)  # this tick may record the gap for a peer that was lost
             self.loop.wake()  # services may hold requests that waited for this
 
+    def _clear_doubt(self, committed: bool) -> None:
+        if committed:
+            self._is_store_in_doubt = False
+            self._store.clear_doubt()
+
+    def awaited_witnesses(self) -> tuple[str, ...]:
+        """Return the ids of the members that must still answer, because the store may lack commits that they know."""
+        if self.is_linked or not self._is_store_in_doubt:
+            return ()
+        ids = {record.slot: record.id for record in self._registry.members()}
+        return tuple(ids.get(slot, f"slot {slot}") for slot in self.peers.links.awaited(self.core.view.living))
+
     def _may_assign_numbers(self, now: int) -> bool:
-        """Return whether the rollback check is over. With failover on, it does not wait for peers that are stopped."""
+        """Return whether the rollback check is over. Only a store that is in doubt waits for every peer."""
         # A station cannot tell from its own store that the store is an old copy. Without this wait:
         # 1. The directory of s1 is copied. s1 then creates the entries up to number 3, and s2 stores them.
         # 2. s1 is started from the copy, and gives a new message one of those numbers.
         # 3. s2 already has an entry with that id, so the two stations disagree about what it contains.
         # With the wait, s2's answer reports number 3, and s1 stops before it has assigned any.
+        if self.awaited_witnesses():
+            return False
         if self.peers.links.may_number(now):
             return True
         slots = [info.slot for info in self._registry.stations()]
@@ -507,6 +524,8 @@ class Engine:
     def _prime(self, core: StationCore) -> None:
         """Pass a new core the state that it does not load from the store."""
         self._primed = True
+        if self._is_store_in_doubt:
+            core.doubt_store()
         prime_core(self._registry, core)
         for callback in self._on_first_tick:
             callback()

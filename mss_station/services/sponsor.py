@@ -165,6 +165,8 @@ class Sponsor:
         view = self._engine.core.view
         if self._registry.catch_up.is_new:
             return "has not caught up since it joined"
+        if self._engine.awaited_witnesses():
+            return "may have lost its last commits, because its write-ahead log was torn or damaged"
         pending = [each.id for each in self._registry.ended() if each.slot in view.counted]
         return f"has not finished collecting the messages of {', '.join(pending)}" if pending else None
 

@@ -14,6 +14,7 @@ from roamcast.mss_station.errors import StoreError, StoreMissing, StoreUnusable,
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, read_lan, verify_store
 from roamcast.mss_station.store.failures import translate_errors
 from roamcast.mss_station.store.opening import examine
+from roamcast.mss_station.store.wal import examine_log
 from roamcast.mss_station.system.files import StationInfo, replace_file
 from roamcast.mss_station.system.markers import DAMAGE_MARKER, repair_remedy
 from roamcast.transport.errors import KeyFileError
@@ -28,8 +29,10 @@ def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
     Raises:
         StoreBusy, StoreFull: The store cannot be judged at present.
     """
+    path = directory / STORE_NAME
     try:
         check_owner(directory, own)
+        translate_errors(path, lambda: examine_log(path))
         verify_store(directory)
         read_lan(directory)
     except (StoreUnusable, StoreUnwritable) as error:

@@ -48,7 +48,7 @@ from roamcast.mss_station.system.files import (
     write_new,
     write_station,
 )
-from roamcast.mss_station.system.markers import DAMAGE_MARKER, JOINING_FILE, ROLLBACK_MARKER, command_for
+from roamcast.mss_station.system.markers import JOINING_FILE, STORE_MARKERS, command_for
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import read_keys
@@ -282,7 +282,7 @@ def _set_aside(directory: Path, aside: Path) -> None:
     try:
         aside.mkdir(exist_ok=True)
         if (directory / KEYS_FOLDER).exists():  # once the keys have changed, a store here is the new one
-            for name in (ROLLBACK_MARKER, DAMAGE_MARKER, FOLDER, *STORE_FILES):
+            for name in (*STORE_MARKERS, FOLDER, *STORE_FILES):
                 if name in STORE_FILES and (aside / name).exists():  # a reader has created an empty one since
                     (directory / name).unlink(missing_ok=True)
                 with suppress(FileNotFoundError):

@@ -18,7 +18,7 @@ from roamcast.mss_station.setup.backup import FILES, BackupInfo, extract_backup
 from roamcast.mss_station.setup.join_files import STORE_FILES, old_store_folder
 from roamcast.mss_station.setup.repair import close_old_log, lock_for_repair
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
-from roamcast.mss_station.system.markers import DAMAGE_MARKER, PEERS_FILE, ROLLBACK_MARKER, damage_advice, repair_remedy
+from roamcast.mss_station.system.markers import PEERS_FILE, ROLLBACK_MARKER, STORE_MARKERS, damage_advice, repair_remedy
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 
@@ -90,7 +90,7 @@ def _check_group(directory: Path, backup: BackupInfo) -> None:
 
 def _set_aside(directory: Path, name: str) -> None:
     """Move the station's files, if there are any, into the subdirectory `name`."""
-    moved = (STATION_FILE, *STORE_FILES, *FILES, FOLDER, PEERS_FILE, DAMAGE_MARKER, ROLLBACK_MARKER)
+    moved = (STATION_FILE, *STORE_FILES, *FILES, FOLDER, PEERS_FILE, *STORE_MARKERS)
     names = [each for each in dict.fromkeys(moved) if (directory / each).exists()]
     if names:
         (directory / name).mkdir(mode=0o700)

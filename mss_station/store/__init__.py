@@ -4,6 +4,7 @@ Every write of a running station becomes durable in one place: the COMMIT in `St
 
     store.py       `Store`, and read-only access for commands
     opening.py     creating and checking the file; SQLite's durability settings
+    wal.py         noticing commits that SQLite drops from a damaged write-ahead log
     locks.py       protection of the open files against other programs
     schema.sql     the tables; tables.py has a `Table` for each
     table.py       reading and writing rows with their checksums

@@ -65,6 +65,8 @@ from roamcast.mss_station.store.space import SAMPLE_INTERVAL, Space
 from roamcast.mss_station.store.sync_times import SyncTimes
 from roamcast.mss_station.store.tail import PutTail, load_tail
 from roamcast.mss_station.store.verification import verify
+from roamcast.mss_station.store.wal import examine_log, mark_in_doubt
+from roamcast.mss_station.system.markers import DOUBT_MARKER
 from roamcast.mss_station.system.memory import long_lived
 
 T = TypeVar("T")
@@ -124,6 +126,8 @@ class Store:
 
         def attempt() -> Connection:
             opening.examine(path, identity)
+            if examine_log(path):
+                mark_in_doubt(directory)
             return opening.connect_for_writing(path, durability)
 
         try:
@@ -137,6 +141,16 @@ class Store:
         except BaseException:
             connection.close()
             raise
+
+    def is_in_doubt(self) -> bool:
+        """Return whether SQLite may have dropped commits from the write-ahead log since the last `clear_doubt`."""
+        return (self._directory / DOUBT_MARKER).exists()
+
+    def clear_doubt(self) -> None:
+        """Remove the marker, and the dropped frames that would renew it. If that fails, the next start is in doubt."""
+        with suppress(OSError, StoreNotCommitted):
+            self.checkpoint()
+            (self._directory / DOUBT_MARKER).unlink()
 
     def set_durability(self, durability: Durability) -> None:
         """Set the durability of later commits. Raises StoreUnwritable, StoreBusy."""

@@ -13,6 +13,9 @@ PEERS_SEEN_FILE: Final = "peers-seen.json"
 JOINING_FILE: Final = "joining.toml"
 ROLLBACK_MARKER: Final = "went-back"
 DAMAGE_MARKER: Final = "damaged"
+DOUBT_MARKER: Final = "in-doubt"
+STORE_MARKERS: Final = (ROLLBACK_MARKER, DAMAGE_MARKER, DOUBT_MARKER)
+"""The markers that describe a store, and are set aside with it."""
 
 
 def rollback_reason(path: Path) -> str | None:
