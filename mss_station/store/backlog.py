@@ -5,6 +5,7 @@ Indexes order the rows by id, audience and topic family. Every result is compare
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
@@ -112,8 +113,10 @@ class StoredBacklog:
         table.verify(connection, found)
         key = ID if kind == inventory.STREAM else 0
         keys = [values[key] for values in found if values[checksum] is not None]
-        wanted = len(keys) + (len(found) < limit)  # nothing may follow a page that is not full
-        if keys != inventory.following(connection, listed, after, wanted):
+        expected = inventory.following(connection, listed, after, limit)
+        if found and len(found) == limit:  # with rows from before format 9, it has room for fewer listed ones
+            del expected[bisect_right(expected, found[-1][key]) :]
+        if keys != expected:
             raise disagreement(listed)
         if len(keys) < len(found):  # a row from before format 9 must not stand in the place of a newer one
             ascends = all(a < b for a, b in pairwise([after, *(values[key] for values in found)]))

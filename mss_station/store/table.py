@@ -1,6 +1,6 @@
 """Verified access to one table. Every row has a checksum, and the table `row_count` reveals a row that has vanished.
 
-A row is verified when it is read, and also before it is changed, replaced or deleted. Otherwise a write could destroy
+`Table` verifies a row when it reads it, and also before it replaces or deletes it. Otherwise a write could destroy
 the evidence: a flipped bit turns the key of host 4 into 5, the row of host 5 is written over it, and host 4 is gone.
 """
 

@@ -99,6 +99,7 @@ def test_a_station_whose_mail_was_rolled_back_stops(make_group, until, caller, r
     with closing(sqlite3.connect(group.path("s1") / STORE_NAME)) as store, store:
         for (table,) in store.execute("SELECT name FROM sqlite_master WHERE name LIKE 'mail_%'").fetchall():
             store.execute(f"DELETE FROM {table}")
+            store.execute("UPDATE row_count SET count = 0 WHERE name = ?", (table,))
 
     again = restart(group)
     error = again.join()

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from roamcast.middleware.model.backlog import EVERYBODY, PutBody, TrimBacklog
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
     UNKNOWN_POSITION,
@@ -20,10 +24,13 @@ from roamcast.middleware.model.writes import (
     Stream,
 )
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import Store, read_lan, read_tail, verify_store
+from roamcast.mss_station.store import STORE_NAME, Store, read_lan, read_tail, verify_store
+from roamcast.mss_station.store.migration import migrate
 from roamcast.mss_station.store.older_checksums import json_checksum
+from roamcast.mss_station.store.opening import connect
 from tests.compat.releases import V0_4, V0_5
 from tests.unit.mss_station.store.conftest import content
+from tests.unit.mss_station.store.filling import archive
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
 from tests.unit.mss_station.store.ticks import make_tick
 
@@ -108,6 +115,59 @@ def test_format_7_may_have_unexplained_subscriptions_if_it_is_incomplete(directo
     assert migrated(old).unexplained == unexplained
     assert read_lan(old) == lan
     assert schema(old) == schema(directory)
+
+
+def with_older_backlog(directory: Path, rows: int) -> Path:
+    """Return a store of format 7 whose backlog has `rows` broadcasts of slot 3. The last one is header-only."""
+    old = V0_5.unpack("group", directory) / "south"
+    query(old, "DELETE FROM backlog")
+    query(
+        old,
+        "WITH numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < ?1) INSERT INTO backlog"
+        " SELECT n, 0, x'', n, 0, 0, 0, 3 << 40 | n, 0, ?2, 7, 1, n, 0, 0, 0, x'', 0, -4 * (n = ?1), x'', 0"
+        " FROM numbers",
+        rows,
+        int(Kind.BROADCAST),
+    )
+    return old
+
+
+def test_older_and_newer_rows_form_one_backlog(tmp_path: Path, make_row) -> None:
+    old = with_older_backlog(tmp_path, 5)
+    with Store.open(old, owner(old), durability="process") as store:
+        backlog = store.load().backlog
+        store.commit([archive(*(make_row(n, slot=3) for n in range(6, 10))), PutBody(make_row(5, slot=3), b"body")])
+        assert store.load_item(3, 5) == b"body"
+        for trimmed in (0, 2, 7):
+            store.commit([TrimBacklog(EVERYBODY, trimmed)])
+            verify_store(old)
+            assert [(first.position, last.position) for first, last in backlog.ends()] == [(trimmed + 1, 9)]
+            for after, limit in product(range(10), (1, 3, 20)):
+                expected = list(range(max(after, trimmed) + 1, 10))[:limit]
+                assert [one.position for one in backlog.messages(EVERYBODY, after, limit)] == expected
+                assert [one.position for one in backlog.of_stream(3, after + 1, limit)] == expected
+                assert [one.position for one in backlog.following(after, limit)] == expected
+
+
+def test_a_newer_row_cannot_pass_for_an_older_one(tmp_path: Path, make_row) -> None:
+    old = with_older_backlog(tmp_path, 5)
+    with Store.open(old, owner(old), durability="process") as store:
+        store.commit([archive(make_row(6, slot=3), make_row(7, slot=3))])
+        backlog = store.load().backlog
+        query(old, "UPDATE backlog SET checksum = NULL, host = 8 WHERE position = 6")
+        with pytest.raises(StoreDamaged):
+            backlog.of_audience(EVERYBODY, 5, 1)
+
+
+def test_the_work_of_a_migration_does_not_grow_with_the_backlog(tmp_path: Path) -> None:
+    def count_instructions(rows: int) -> int:
+        steps: list[None] = []
+        with closing(connect(with_older_backlog(tmp_path / str(rows), rows) / STORE_NAME, "rw")) as connection:
+            connection.set_progress_handler(lambda: steps.append(None), 1)
+            migrate(connection)
+        return len(steps)
+
+    assert count_instructions(5000) == count_instructions(5)
 
 
 def test_a_tail_of_format_2_is_discarded(tmp_path: Path) -> None:
