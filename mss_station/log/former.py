@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -26,6 +27,8 @@ SET_ASIDE: Final = "store.old-"
 """The prefix of the subdirectories for the store and the log of a station that has been replaced."""
 REPLACED: Final = "replaced-"
 """The prefix of the subdirectories for the files that a backup has replaced."""
+
+_log = logging.getLogger("roamcast.station")
 
 
 def close_log(directory: Path, own: StationInfo, tail: Sequence[PutTail]) -> None:
@@ -52,7 +55,11 @@ def former_logs(
     """
     oldest = wall - int(registry.value("logs-keep") or registry.default("logs-keep"))
     for folder in sorted(each for prefix in (SET_ASIDE, REPLACED) for each in directory.glob(f"{prefix}*/")):
-        header = _newest_header(folder, oldest) if rollback_reason(folder) is None else None
+        try:
+            header = _newest_header(folder, oldest) if rollback_reason(folder) is None else None
+        except OSError as error:  # this must not stop the upload of the current log
+            _log.warning("old_log_unreadable: %s is not uploaded (%s); make it readable, or remove it", folder, error)
+            continue
         if header is None or (record := registry.record(header.id)) is None:
             continue
         if header.generation == record.generation and header.key in map(key_id, publics(record.signing)):

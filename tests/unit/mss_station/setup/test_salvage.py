@@ -66,3 +66,13 @@ def test_a_former_log_is_uploaded_unless_it_would_mislead(home: Path, tmp_path: 
     station_command("recover", home)
     station_command("logs", "upload", home, tmp_path / "logs")
     assert len(list(tmp_path.glob("logs/g/s1-*/*.rclog"))) == copies
+
+
+def test_an_unreadable_former_log_does_not_stop_the_upload(
+    home: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    close_log(home, read_station(home).info, read_tail(home))
+    segment_path(home / "replaced-earlier", 1).mkdir(parents=True)  # unlike a permission, this also stops root
+    station_command("logs", "upload", home, tmp_path / "logs")
+    assert len(list(tmp_path.glob("logs/g/s1-*/*.rclog"))) == 1
+    assert "replaced-earlier is not uploaded" in caplog.text
