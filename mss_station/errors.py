@@ -97,6 +97,9 @@ class MailReaderBusy(Error):
 class StoreError(Error):
     """Base class of the errors of the store and the station's directory."""
 
+    diagnosis: str | None = None
+    """If the store is damaged or gone: the message up to the repair command. Otherwise the store may be intact."""
+
 
 class StoreUnusable(StoreError):
     """The store cannot be used by this station, and the process must end. The file is unchanged."""

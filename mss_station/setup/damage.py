@@ -10,24 +10,23 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from roamcast.mss_station.errors import StoreError, StoreMissing, StoreUnusable, StoreUnwritable
+from roamcast.mss_station.errors import StoreError, StoreMissing
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, read_lan, verify_store
 from roamcast.mss_station.store.failures import translate_errors
 from roamcast.mss_station.store.opening import examine
 from roamcast.mss_station.store.wal import examine_log
 from roamcast.mss_station.system.files import StationInfo, replace_file
-from roamcast.mss_station.system.markers import DAMAGE_MARKER, repair_remedy
+from roamcast.mss_station.system.markers import DAMAGE_MARKER
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.plain_text import printable
 
 
 def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
-    """Read the whole store, and return the reason why the station `own` cannot use it, or None.
-
-    One flipped bit can make a store look like that of another program, release or station, so these count as damage.
+    """Read the whole store, and return the error that shows it to be damaged or gone, or None if it is intact.
 
     Raises:
-        StoreBusy, StoreFull: The store cannot be judged at present.
+        StoreIdentity, StoreVersion, StoreForeign: It belongs to another station than `own`, release or program.
+        StoreBusy, StoreFull, StoreUnwritable: It cannot be judged at present, or by this user.
     """
     path = directory / STORE_NAME
     try:
@@ -35,7 +34,9 @@ def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
         translate_errors(path, lambda: examine_log(path))
         verify_store(directory)
         read_lan(directory)
-    except (StoreUnusable, StoreUnwritable) as error:
+    except StoreError as error:
+        if error.diagnosis is None:
+            raise
         return error
     return None
 
@@ -53,7 +54,7 @@ def is_marked(directory: Path) -> bool:
 
 def mark(directory: Path, error: StoreError) -> None:
     """Record `error` without its remedy, which depends on where the directory is mounted. Raises KeyFileError."""
-    replace_file(directory / DAMAGE_MARKER, printable(str(error).removesuffix(repair_remedy(directory))) + "\n")
+    replace_file(directory / DAMAGE_MARKER, printable(error.diagnosis or "its store was given up;") + "\n")
 
 
 def unmark(directory: Path) -> None:
@@ -63,17 +64,17 @@ def unmark(directory: Path) -> None:
 
 @contextmanager
 def remembering(directory: Path, own: StationInfo) -> Iterator[None]:
-    """Mark the directory if the block raises an error that advises a repair. A missing store needs no marker.
+    """Mark the directory if the block raises an error that shows damage. A missing store needs no marker.
 
     Raises:
-        StoreError: The directory is marked already, and its store is still damaged. The block has not run.
+        StoreError: The directory is marked already, and its store is still unusable. The block has not run.
     """
     try:
         if is_marked(directory) and (damage := find_damage(directory, own)) is not None:
             raise damage
         yield
     except StoreError as error:
-        if str(error).endswith(repair_remedy(directory)) and not isinstance(error, StoreMissing):
+        if error.diagnosis is not None and not isinstance(error, StoreMissing):
             with suppress(KeyFileError):  # a failing disk must not hide the first error
                 mark(directory, error)
         raise

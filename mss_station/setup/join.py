@@ -88,6 +88,14 @@ class SponsorSilent(JoinError):
     """The sponsor has not been reached within the time that the caller allows for that."""
 
 
+class NotAdmitted(JoinError):
+    """The time for the join has run out. `state` is the last line of progress."""
+
+    def __init__(self, timeout_s: float, state: str) -> None:
+        super().__init__(f"not admitted within {timeout_s:g} s: {state}; {RESUME_HINT}")
+        self.state = state
+
+
 class KeyRefused(JoinError):
     """The sponsor or the joining station has refused the other's key."""
 
@@ -357,7 +365,7 @@ class _JoinClient:
             context.destroy(0)
         if not self._reached and reach_by < answer_by:
             raise SponsorSilent(f"{token.sponsor} has not answered within {reach_s:g} s")
-        raise JoinError(f"not admitted within {timeout_s:g} s: {self._last_progress}; {RESUME_HINT}")
+        raise NotAdmitted(timeout_s, self._last_progress)
 
     def _attempt(self, context: zmq.Context[zmq.Socket[bytes]], address: str, end: float) -> Joined | str | None:
         """Ask on one connection. Return the answer, or why the connection ended, or None when the time is up."""

@@ -22,12 +22,14 @@ from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.errors import StoreError, UsageError
+from roamcast.mss_station.errors import StoreError, StoreIdentity, StoreUnusable, UsageError
 from roamcast.mss_station.log.former import REPLACED
 from roamcast.mss_station.setup import damage, init, join_files, repair
 from roamcast.mss_station.setup.join import (
+    TIMEOUT_S,
     JoinError,
     KeyRefused,
+    NotAdmitted,
     Rejoin,
     SponsorRefused,
     SponsorSilent,
@@ -47,6 +49,8 @@ from roamcast.transport.wire.invitation import parse
 SCRATCH: Final = "recovering"
 REACH_S: Final = 10.0
 """The time after which the next peer is tried."""
+CONFIRM_S: Final = 20.0
+"""The further time for which a repair waits for all members. The operator may have to repair one of them first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +106,7 @@ def recover(
     Raises:
         UsageError, KeyFileError: A choice or the directory cannot be used.
         JoinError: No peer has admitted the new station, or replacing a damaged store is not safe.
-        StoreError: The store is damaged and no peer can replace it, or the station is running.
+        StoreError: The store is damaged and no peer can replace it, or it cannot be judged, or the station is running.
     """
     with repair.lock_for_repair(directory):
         keys.recover(directory)
@@ -111,12 +115,20 @@ def recover(
                 return Recovered(finished.info, alone=True)
             return Recovered(finished.info, False, repair.read_remains(directory, finished.info))
         old, source = read_station(directory).info, join_files.gather_old_store(directory)
-        if (found := damage.find_damage(source, old)) is not None:
+        try:
+            found = damage.find_damage(source, old)
+        except StoreUnusable as error:  # an intact file may be in the wrong place, or the wrong release may be running
+            if choices.token is None and not isinstance(error, StoreIdentity):
+                raise
+            progress(str(error))
+            confirm()
+            found = error
+        if found is not None:
             return _repair(directory, found, choices, wall, progress)
         registry = ConfigRegistry(old, read_lan(source).entries)
         is_marked = damage.is_marked(source)
-        if not is_marked and rollback_reason(source) is None and not join_files.has_begun(directory):
-            is_repeated = not choices.alone and choices.id in (None, old.id)
+        if rollback_reason(source) is None and not join_files.has_begun(directory):
+            is_repeated = not is_marked and not choices.alone and choices.id in (None, old.id)
             if is_repeated and registry.stations() and (remains := repair.read_remains(directory, old)) is not None:
                 return Recovered(old, False, remains)
             confirm()
@@ -150,16 +162,29 @@ def _repair(
         repair.give_up(directory, config.info, found, sponsors)
     else:  # the new station has been admitted already
         sponsors = read_peers(directory) or []
-    new = _return_to_group(directory, [routed(config, peer) for peer in sponsors], choices, wall, progress)
+    peers, has_token = [routed(config, peer) for peer in sponsors], choices.token is not None
+    timeout_s = TIMEOUT_S if has_token and not choices.force else REACH_S + CONFIRM_S
+    try:
+        new = _return_to_group(directory, peers, choices, wall, progress, timeout_s=timeout_s)
+    except NotAdmitted as error:
+        raise repair.unfinished(directory, error, force=choices.force, has_token=has_token) from error
     return Recovered(new, False, repair.read_remains(directory, new))
 
 
 def _return_to_group(
-    directory: Path, peers: list[StationInfo], choices: Recovery, wall: int, progress: Callable[[str], object]
+    directory: Path,
+    peers: list[StationInfo],
+    choices: Recovery,
+    wall: int,
+    progress: Callable[[str], object],
+    *,
+    timeout_s: float = TIMEOUT_S,
 ) -> StationInfo:
     """Join in the old station's place: at the first of `peers` that admits it, or else with the operator's token."""
     old, fill = read_station(directory), partial(init.fill, directory, wall=wall)
-    rejoin = partial(join, station=Rejoin(choices.id), fill=fill, wall=wall, progress=progress, is_locked=True)
+    rejoin = partial(
+        join, station=Rejoin(choices.id), fill=fill, wall=wall, progress=progress, timeout_s=timeout_s, is_locked=True
+    )
     refusal = None
     for peer in peers:
         try:

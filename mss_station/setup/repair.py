@@ -19,7 +19,7 @@ from roamcast.mss_station.errors import DirectoryInUse, StoreError, StoreUnusabl
 from roamcast.mss_station.log.files import FOLDER
 from roamcast.mss_station.log.former import SET_ASIDE, close_log
 from roamcast.mss_station.setup import damage, join_files
-from roamcast.mss_station.setup.join import JoinError
+from roamcast.mss_station.setup.join import JoinError, NotAdmitted
 from roamcast.mss_station.setup.roll_call import call_roll
 from roamcast.mss_station.setup.salvage import LostMail, salvage_mail, salvage_peers, salvage_tail
 from roamcast.mss_station.system.datadir import DirectoryLock
@@ -30,10 +30,6 @@ from roamcast.transport.wire.invitation import Token
 LOCK_WAIT_S: Final = 60.0
 """The time to wait for the lock of a station that cannot start, but that a supervisor keeps restarting."""
 LOCK_POLL_S: Final = 0.02
-FORCED: Final = (
-    "continuing because of --force. Every member must confirm the new station, so this command waits until the others "
-    "run, are recovered too, or are declared lost"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +83,7 @@ def choose_sponsors(
         return roll.sponsors
     obstacles = "; ".join(roll.obstacles.values())
     if roll.sponsors and force:
-        progress(f"{obstacles}; {FORCED}")
+        progress(f"{obstacles}; continuing because of --force")
         return roll.sponsors
     if roll.sponsors:
         override = f"To accept that loss, for example because another store is damaged too, run: {recover} --force"
@@ -127,6 +123,17 @@ def needs_backup(directory: Path, reason: str, options: str = "") -> StoreUnusab
     return StoreUnusable(
         f"nothing was changed: the station's store is damaged or missing, and {reason}. Restore an intact backup: "
         f"{command_for('restore FILE', directory)}{options}"
+    )
+
+
+def unfinished(directory: Path, error: NotAdmitted, *, force: bool, has_token: bool) -> JoinError:
+    """Return the error for a repair that waits for another member, which the operator must attend to first."""
+    options = " --force" * force + " --token TOKEN" * has_token
+    return JoinError(
+        f"the repair is not finished: {error.state}. Every member must run and be linked to the others. If such a "
+        "station is damaged too, or its own repair is unfinished, do not declare it lost: run `recover --force` there "
+        "now, and start it once that has succeeded. Then finish this repair with: "
+        f"{command_for('recover', directory)}{options}"
     )
 
 

@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from roamcast.middleware.errors import Error, InvariantError
-from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreFull, StoreUnusable, StoreUnwritable
+from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreError, StoreFull, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.reserve import free_bytes
 from roamcast.mss_station.system.markers import repair_remedy
 
 T = TypeVar("T")
+E = TypeVar("E", bound=StoreError)
 
 FULL_BELOW_BYTES: Final = 1 << 20
 """With less free space, an "I/O error" counts as a full disk (shared memory, delayed allocation, quotas)."""
@@ -23,6 +24,8 @@ FULL_BELOW_BYTES: Final = 1 << 20
 UNWRITABLE: Final = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM)
 BUSY: Final = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED, sqlite3.SQLITE_PROTOCOL)
 DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+READ_FAULTS: Final = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR | 33 << 8)
+"""The second is SQLITE_IOERR_CORRUPTFS, which SQLite returns for EIO, and which not every build of Python names."""
 NO_TEXT: Final = "Could not decode to UTF-8"
 """Python's message, without an SQLite error code, for a corrupt text value."""
 
@@ -74,8 +77,8 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
     code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF
     if code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _is_full(path)):
         return StoreFull(f"{path}: no space left ({error}); free space on its volume")
-    if getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_IOERR_READ:
-        return unreadable(path, str(error))
+    if getattr(error, "sqlite_errorcode", None) in READ_FAULTS:
+        return disk_fault(path, str(error))
     if code in UNWRITABLE:
         return StoreUnwritable(
             f"{path}: cannot be written ({error}); check the disk, and that this user may write in the directory"
@@ -88,20 +91,31 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
     return InvariantError(f"{path}: {type(error).__name__}: {error}")
 
 
+def needing_repair(kind: type[E], path: Path, diagnosis: str) -> E:
+    """Return an error that calls for replacing the store at `path`. The remedy completes the text `diagnosis`."""
+    error = kind(f"{path}: {diagnosis} {repair_remedy(path.parent)}")
+    error.diagnosis = f"{path}: {diagnosis}"
+    return error
+
+
 def damaged(path: Path, why: str) -> StoreDamaged:
     """Return the error for a corrupt store."""
-    return StoreDamaged(
-        f"{path}: damaged ({why}). Keep the file. Do not start with an empty or older store, which would reuse "
-        f"message numbers. Check the disk, and {repair_remedy(path.parent)}"
+    return needing_repair(
+        StoreDamaged,
+        path,
+        f"damaged ({why}). Keep the file. Do not start with an empty or older store, which would reuse message "
+        "numbers. Check the disk, and",
     )
+
+
+def disk_fault(path: Path, why: str) -> StoreUnwritable:
+    """Return the error for a store that its disk fails to read."""
+    return needing_repair(StoreUnwritable, path, f"cannot be read ({why}); check the disk. If the store is lost,")
 
 
 def unreadable(path: Path, why: str) -> StoreUnwritable:
-    """Return the error for a store that the operating system fails to read."""
-    return StoreUnwritable(
-        f"{path}: cannot be read ({why}); check the disk and the file's permissions. If the store is lost, "
-        f"{repair_remedy(path.parent)}"
-    )
+    """Return the error for a store that this process cannot read, but that may be intact."""
+    return StoreUnwritable(f"{path}: cannot be read ({why}); check the file's owner and permissions, and the disk")
 
 
 def log_replaced(path: Path, is_saved: bool) -> StoreUnusable:

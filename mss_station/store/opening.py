@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import sqlite3
@@ -23,7 +24,7 @@ from roamcast.mss_station.errors import (
 )
 from roamcast.mss_station.store import tables
 from roamcast.mss_station.store.columns import signed, unsigned
-from roamcast.mss_station.store.failures import damaged, unreadable
+from roamcast.mss_station.store.failures import damaged, disk_fault, needing_repair, unreadable
 from roamcast.mss_station.store.locks import HEADER_BYTES, Connection, read_header
 from roamcast.mss_station.store.migration import OLDER_VERSIONS, migrate
 from roamcast.mss_station.store.own_row import OwnRow, load_own
@@ -133,8 +134,8 @@ def examine(path: Path, identity: StationIdentity) -> None:
         raise StoreIdentity(
             f"{path}: belongs to station {found.station_id!r}, slot {found.slot}, generation {found.generation}; "
             f"station.toml has {identity.station_id!r}, slot {identity.slot}, generation "
-            f"{identity.generation}. Use the store and station.toml of the same station. If they are, the store is "
-            f"damaged, so {repair_remedy(path.parent)}"
+            f"{identity.generation}. Use the store and station.toml of the same station. If this station's store is "
+            f"lost, {repair_remedy(path.parent)}"
         )
     if os.name == "posix" and stat.S_IMODE(path.stat().st_mode) & 0o077:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
@@ -177,20 +178,23 @@ def _examine_header(path: Path) -> None:
     try:
         header = read_header(path)
     except FileNotFoundError:
-        raise StoreMissing(
-            f"{path}: there is no store. Restore this station's own store; an empty one is not created, because it "
-            f"would reuse message numbers. If the store is lost, {repair_remedy(path.parent)}"
+        raise needing_repair(
+            StoreMissing,
+            path,
+            "there is no store. Restore this station's own store; an empty one is not created, because it would reuse "
+            "message numbers. If the store is lost,",
         ) from None
     except OSError as error:
-        raise unreadable(path, str(error.strerror)) from error
+        raise (disk_fault if error.errno == errno.EIO else unreadable)(path, str(error.strerror)) from error
     if header is None:
         return  # examined when this process first connected
     if _differ_in_one_bit(int.from_bytes(header[: len(MAGIC)]), int.from_bytes(MAGIC)):
         raise damaged(path, "its header is corrupt")
     if len(header) < HEADER_BYTES or not header.startswith(MAGIC):
-        raise StoreForeign(
-            f"{path}: not an SQLite file, or its header is damaged. Restore the station's store. If the store is lost,"
-            f" {repair_remedy(path.parent)}"
+        raise needing_repair(
+            StoreForeign,
+            path,
+            "not an SQLite file, or its header is damaged. Restore the station's store. If the store is lost,",
         )
     _examine_format(path, int.from_bytes(header[68:72], "big"), int.from_bytes(header[60:64], "big", signed=True))
     if header[18] > 2:  # the write version, with which SQLite would take the file to be read-only
@@ -215,7 +219,7 @@ def _examine_format(path: Path, application: int, version: int) -> None:
     if application != APPLICATION_ID:
         raise StoreForeign(
             f"{path}: an SQLite file of another program, or its header is damaged. Put the station's own store back, "
-            f"or {repair_remedy(path.parent)}"
+            f"or move {STORE_NAME}* to another folder and {repair_remedy(path.parent)}"
         )
     if version != SCHEMA_VERSION and version not in OLDER_VERSIONS:
         if _differ_in_one_bit(version & 0xFFFF_FFFF, SCHEMA_VERSION) and _has_current_schema(path):
@@ -224,7 +228,7 @@ def _examine_format(path: Path, application: int, version: int) -> None:
         raise StoreVersion(
             f"{path}: store format {version} is {newer} this release, which uses format {SCHEMA_VERSION}. Run the "
             "release that wrote it; the file has not been changed. If no such release has run here, the header is "
-            f"damaged, so {repair_remedy(path.parent)}"
+            f"damaged, so move {STORE_NAME}* to another folder and {repair_remedy(path.parent)}"
         )
 
 

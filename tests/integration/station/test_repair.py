@@ -21,6 +21,7 @@ from examples.demo.auditing import audit
 from examples.support.cluster import Cluster, invite
 from examples.support.commands import CommandFailed, run_command, station_command
 from roamcast.mh_agent import Discontinuity, Message
+from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.setup import recovery
@@ -29,6 +30,7 @@ from roamcast.mss_station.testing.local_station import fork_command
 from roamcast.transport.segment import read_segment
 from tests.support.dying import run_until_step
 from tests.support.waiting import until
+from tests.unit.mss_station.store.tampering import edit
 
 PATIENCE_S = 60
 GAP = "<gap>"
@@ -293,13 +295,72 @@ def test_two_damaged_stations_are_not_given_up_unasked(two_damaged, monkeypatch)
     assert read(two_damaged.agent("bob", "s1"), b"rare") == [b"rare"]
 
 
+def attempt(station, monkeypatch, *options):
+    """Run a repair that waits only briefly, and return its error or "repaired"."""
+    with monkeypatch.context() as patch:
+        patch.setattr(recovery, "REACH_S", 0.5)
+        patch.setattr(recovery, "CONFIRM_S", 1)
+        try:
+            recover(station, *options)
+        except CommandFailed as error:
+            return str(error).splitlines()[-1]
+    return "repaired"
+
+
+def test_two_forced_repairs_can_run_one_after_the_other(two_damaged, monkeypatch):
+    _, s2, s3 = two_damaged.stations
+    wanted = "not finished: waiting for s3 (not linked)"
+    text = until(lambda: wanted in (text := attempt(s2, monkeypatch, "--force")) and text, wanted)
+    assert shlex.split(text.rpartition("mss-station ")[2]) == ["recover", str(s2.directory), "--force"]
+    waiting = [s3, s2]
+
+    def follow_the_advice():
+        station = waiting.pop(0)
+        if attempt(station, monkeypatch, "--force") == "repaired":
+            station.start()
+        else:
+            waiting.append(station)
+        return not waiting
+
+    until(follow_the_advice, "both stations are repaired")
+    start(s2, s3)
+    bob = two_damaged.agent("bob", "s1")
+    store(bob, "bob", b"new")
+    assert read(bob, b"new") == [GAP, b"new"]
+
+
+@pytest.mark.long
+def test_a_repair_through_a_peer_that_is_behind_and_cut_off_loses_nothing(cluster, monkeypatch):
+    group = cluster(3, proxies=True)
+    station = group.stations[1]
+    group.agent("bob", "s1").close()
+    sent = [b"%d" % number for number in range(20)]
+    with group.agent("ada", "s2") as ada:
+        group.cut("s1", "s2")
+        group.cut("s1", "s3")
+        for body in sent:
+            store(ada, "bob", body)
+    damage(station)
+    group.restore("s1", "s2")
+    until(lambda: "not finished: waiting for s3" in attempt(station, monkeypatch), "the repair names the obstacle")
+    group.restore("s1", "s3")
+    recover(station)
+    start(station)
+    assert read(group.agent("bob", "s1"), sent[-1]) == sent
+
+
+def run_patiently(arguments):
+    recovery.CONFIRM_S = 10 * PATIENCE_S
+    return main(arguments)
+
+
 @pytest.mark.long
 def test_two_forced_repairs_tell_the_hosts_of_the_loss(two_damaged, monkeypatch):
     s1, s2, s3 = two_damaged.stations
-    repairs = {s2: spawn(s2, "recover", "--force")}
+    repairs = {s2: spawn(s2, "recover", "--force", program=run_patiently)}
     until(lambda: states(s1)["s2"] == "lost", "s2 is declared lost")
     refusal(s3, monkeypatch, "s1 has not finished collecting the messages of s2")
-    repairs[s3] = spawn(s3, "recover", "--force")
+    repairs[s3] = spawn(s3, "recover", "--force", program=run_patiently)
     while repairs:
         station = until(lambda: next((each for each in repairs if repairs[each].poll() is not None), None), "a repair")
         assert repairs.pop(station).wait() == 0, station.output()
@@ -348,6 +409,18 @@ def test_a_station_that_was_declared_lost_needs_an_invitation(cluster):
     damage(other)
     station_command("stations", "retire", one.directory, "s2", "--lost", "--force")
     assert "add --token" in failure("recover", other.directory)
+    assert recover(other, "--token", invite(one))["station"] == "s2.2"
+    start(other)
+
+
+@pytest.mark.long
+def test_an_invitation_replaces_a_store_of_a_newer_format(cluster):
+    one, other = cluster(2).stations
+    other.stop()
+    edit(other.directory, "PRAGMA user_version = 10")
+    assert "Run the release that wrote it" in failure("recover", other.directory, "--force")
+    assert states(one)["s2"] == "active"
+    station_command("stations", "retire", one.directory, "s2", "--lost", "--force")
     assert recover(other, "--token", invite(one))["station"] == "s2.2"
     start(other)
 
