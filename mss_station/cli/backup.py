@@ -13,8 +13,10 @@ from roamcast.mss_station.cli.arguments import Commands, add_command, check_stat
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import counted
 from roamcast.mss_station.cli.overview import SUMMARIES
-from roamcast.mss_station.errors import DirectoryInUse, UsageError
+from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
+from roamcast.mss_station.log.former import REPLACED
 from roamcast.mss_station.setup.backup import write_backup
+from roamcast.mss_station.setup.damage import is_marked
 from roamcast.mss_station.setup.recovery import Recovery, recover
 from roamcast.mss_station.setup.restore import unpack
 from roamcast.mss_station.setup.salvage import LostMail
@@ -36,6 +38,10 @@ INCOMPLETE_COPY: Final = (
 
 NOT_MARKED: Final = """\
 Nothing shows that {dir} is damaged or an old copy. After a crash or a power loss, `mss-station run` suffices.
+Replace the station for good? [y/N]"""
+ONLY_MARKED: Final = """\
+The station in {dir} has stopped as damaged, but a check finds no damage now. If you have put its intact store back,
+`mss-station run` suffices. Otherwise it needs this repair.
 Replace the station for good? [y/N]"""
 
 
@@ -126,7 +132,13 @@ def restore(options: argparse.Namespace) -> str:
     choices = _choices(options)
     info = unpack(options.file, options.dir, Clock().wall())
     _progress(f"unpacked the backup of {info.station} from {info.time}")
-    return _recover(options, choices)
+    try:
+        return _recover(options, choices)
+    except StoreUnusable as error:
+        raise type(error)(
+            f"the store in {options.file} cannot be used, so try another backup. Any former files of the station are "
+            f"in {options.dir / REPLACED}*. After the unpacking, {error}"
+        ) from error
 
 
 def recover_directory(options: argparse.Namespace) -> str:
@@ -143,7 +155,8 @@ def recover_directory(options: argparse.Namespace) -> str:
 def _confirm(options: argparse.Namespace) -> None:
     """Ask an operator at a terminal whether to replace a station that seems healthy. Raises UsageError if not."""
     if sys.stdin.isatty() and sys.stderr.isatty() and not options.json:
-        print(printable(NOT_MARKED.format(dir=options.dir)), end=" ", file=sys.stderr, flush=True)
+        question = ONLY_MARKED if is_marked(options.dir) else NOT_MARKED
+        print(printable(question.format(dir=options.dir)), end=" ", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() not in ("y", "yes"):
             raise UsageError(f"nothing was changed; to start the station, run: mss-station run {options.dir}")
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import subprocess
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 
-from examples.support.commands import station_command
+from examples.support.commands import CommandFailed, program, station_command
 from roamcast.mss_station.config.known_peers import write_peers
 from roamcast.mss_station.errors import StoreDamaged, StoreForeign, StoreIdentity, StoreUnwritable, StoreVersion
 from roamcast.mss_station.setup import damage
@@ -62,8 +65,12 @@ def test_a_store_that_may_be_intact_is_neither_marked_nor_replaced_unasked(tmp_p
 def test_an_intact_store_with_an_outdated_marker_is_not_replaced_unasked(tmp_path):
     home = create(tmp_path / "s1")
     damage.mark(home, damaged(home / STORE_NAME, "the wrong volume"))
-    with pytest.raises(Declined):
-        recover(home, Recovery(), 0, print, decline)
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "r+b", buffering=0) as user, open(terminal, "rb"):
+        user.write(b"n\n")
+        done = subprocess.run([program("mss-station"), "recover", home], stdin=terminal, stderr=terminal, timeout=60)
+        assert done.returncode == 2
+        assert b"has stopped as damaged" in user.read(4096)
 
 
 def test_damage_is_remembered_although_its_remedy_has_changed(tmp_path):
@@ -74,3 +81,16 @@ def test_damage_is_remembered_although_its_remedy_has_changed(tmp_path):
     with pytest.raises(StoreDamaged), damage.remembering(home, own):
         raise error
     assert damage_advice(home) == str(damaged(home / STORE_NAME, "a row"))
+
+
+def test_the_restore_of_a_damaged_backup_names_it_and_the_former_files(tmp_path):
+    home = create(tmp_path / "s1")
+    station_command("backup", home, tmp_path / "intact")
+    edit(home, "INSERT INTO log_tail VALUES (9, x'00', 0)")
+    with ZipFile(tmp_path / "intact") as intact, ZipFile(tmp_path / "bad", "w") as bad:  # as 0.5.0 would write it
+        for name in intact.namelist():
+            bad.writestr(name, (home / name).read_bytes() if name == STORE_NAME else intact.read(name))
+    with pytest.raises(CommandFailed, match=r"bad cannot be used.*replaced-"):
+        station_command("restore", tmp_path / "bad", home)
+    station_command("restore", tmp_path / "intact", home)
+    assert read_station(home).info.id == "s1.2"
