@@ -93,12 +93,13 @@ def _compare_with_database(path: Path, frames: Iterator[_Frame], kept: int) -> b
     Such a page may be from an interrupted checkpoint, or a transaction may have written it unchanged.
 
     Raises:
-        StoreDamaged: The database also has every other page as of a dropped commit. A checkpoint syncs the log before
-            it copies it, so this is no torn write.
+        StoreDamaged: A checkpoint, which copies pages in ascending order, has evidently passed both such a page and
+            one that SQLite would set back. It syncs the log first, so this is no torn write.
     """
     replayed: set[int] = set()
     different: set[int] = set()
-    has_dropped_page = replays_older_pages = False
+    set_back: set[int] = set()
+    left_newer: set[int] = set()
     with path.open("rb") as database:
         for count, (page, content, commit_size, is_intact) in enumerate(frames, 1):
             if not page:
@@ -109,12 +110,15 @@ def _compare_with_database(path: Path, frames: Iterator[_Frame], kept: int) -> b
             (different.discard if is_copied else different.add)(page)
             if count <= kept:
                 replayed.add(page)
-                replays_older_pages = bool(different)
-                continue
-            has_dropped_page |= is_copied and page not in replayed
-            if commit_size and has_dropped_page and replays_older_pages and all(n > commit_size for n in different):
-                raise damaged(path, "its write-ahead log is corrupt, and would mix older pages with newer ones")
-    return has_dropped_page
+            elif is_copied and page not in replayed:
+                left_newer.add(page)
+            if count == kept:
+                set_back = set(different)
+            if commit_size and set_back and left_newer:
+                first_uncopied = min([commit_size + 1, *different])
+                if max(min(set_back), min(left_newer)) < first_uncopied:
+                    raise damaged(path, "its write-ahead log is corrupt, and would mix older pages with newer ones")
+    return bool(left_newer)
 
 
 def _read_frames(log: Path, page_bytes: int) -> Iterator[_Frame]:

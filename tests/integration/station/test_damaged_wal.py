@@ -5,25 +5,42 @@ SQLite takes the damaged frame for a torn write, and drops its transaction and a
 
 from __future__ import annotations
 
+import random
+import sqlite3
+import struct
+from contextlib import closing
+
 import pytest
 
-from examples.support.commands import station_command
+from examples.support.commands import CommandFailed, station_command
 from roamcast.mh_agent import Discontinuity, Message
+from roamcast.mss_station.monitoring.health import ask_health
 from roamcast.mss_station.store import STORE_NAME
+from roamcast.mss_station.system.markers import DOUBT_MARKER
 from roamcast.mss_station.testing import LocalGroup
+from roamcast.mss_station.testing.local_station import fork_command
 from tests.support.waiting import TIMEOUT_S, until
 
 EARLIER, DAMAGED, LATER, NEW = b"an earlier commit", b"the damaged commit", b"a later commit", b"after the restart"
 STORED = [EARLIER, DAMAGED, LATER]
+FRAME = 24 + 4096
+"""The bytes of a frame's header and page. The frames follow the 32 bytes of the log's header."""
 
 
 def kill_and_damage(station, content=DAMAGED):
     """Flip a bit in the first frame that has `content`."""
     station.kill()
-    wal = station.directory / f"{STORE_NAME}-wal"
-    data = bytearray(wal.read_bytes())
-    data[data.index(content)] ^= 1
-    wal.write_bytes(data)
+    flip(station, wal_of(station).read_bytes().index(content))
+
+
+def wal_of(station):
+    return station.directory / f"{STORE_NAME}-wal"
+
+
+def flip(station, offset, bit=0):
+    data = bytearray(wal_of(station).read_bytes())
+    data[offset] ^= 1 << bit
+    wal_of(station).write_bytes(data)
 
 
 def broadcast(group, host, station, bodies):
@@ -70,6 +87,140 @@ def test_in_a_group_the_station_stops_and_its_host_gets_everything(tmp_path, ori
         broadcast(group, "ada", "s2", [NEW])
         warning = [Discontinuity] if failover == "off" else []  # with one copy, the peers cannot rule out a loss
         assert receive_through(group.agent("bob", "s3"), NEW) == [*warning, *STORED, NEW]
+
+
+@pytest.fixture
+def witnessed(tmp_path):
+    """A group with two copies in which only s3 runs. It lacks ada's last two messages, and s1 has been killed."""
+    with LocalGroup(3, hosts=["ada", "bob", "cy"], settings={"failover": "on"}, directory=tmp_path) as group:
+        first, witness, third = group.stations
+        group.agent("bob", "s3").close()
+        group.agent("cy", "s3").close()
+        broadcast(group, "ada", "s1", [EARLIER])
+        third.stop()
+        broadcast(group, "ada", "s1", [DAMAGED, LATER])
+        first.kill()
+        witness.kill()
+        third.start()
+        yield group
+
+
+def start_and_assert_waits_for_s2(station):
+    def has_judged_the_answer_of_s3():
+        health = ask_health(station.directory)
+        assert not health.ready, "it would reuse the ids of the dropped messages"
+        return "start or reconnect s2, or" in health.text
+
+    station.start()
+    until(has_judged_the_answer_of_s3, "the station waits for s2 only")
+
+
+def assert_witness_saves_everything(group):
+    first, *peers = group.stations
+    group.station("s2").start()
+    assert_stops_as_rolled_back(first)
+    until(lambda: all("s1" not in peer.linked_peers() for peer in peers), "the peers have lost their links")
+    station_command("recover", first.directory)
+    first.start()
+    assert receive_through(group.agent("bob", "s3"), LATER) == STORED
+
+
+def test_the_station_waits_for_the_only_witness_even_after_a_restart(witnessed):
+    first = witnessed.station("s1")
+    kill_and_damage(first)
+    first.start()
+    first.stop()
+    start_and_assert_waits_for_s2(first)
+    assert_witness_saves_everything(witnessed)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sample", range(12))
+def test_a_flip_anywhere_before_a_stored_message_loses_nothing(witnessed, seed, sample):
+    first, rng = witnessed.station("s1"), random.Random(f"{seed} {sample}")
+    anywhere = rng.randrange(32, wal_of(first).read_bytes().index(LATER))
+    in_frame_header = anywhere - (anywhere - 32) % FRAME + rng.randrange(24)
+    flip(first, rng.randrange(32) if sample == 0 else in_frame_header if sample % 2 else anywhere, rng.randrange(8))
+    first.spawn()
+    until(lambda: "store_in_doubt" in first.output(), "the station has noticed the damage")
+    assert_witness_saves_everything(witnessed)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("at", ["s1", "s3"])
+def test_hosts_are_told_if_the_witness_is_declared_lost(witnessed, at):
+    first = witnessed.station("s1")
+    kill_and_damage(first)
+    start_and_assert_waits_for_s2(first)
+    station_command("stations", "retire", witnessed.station(at).directory, "s2", "--lost")
+    broadcast(witnessed, "cy", "s1", [NEW])
+    assert Discontinuity in receive_through(witnessed.agent("bob", "s3"), NEW)
+
+
+@pytest.mark.long
+def test_a_damaged_witness_is_not_repaired_without_force(witnessed):
+    first, witness, _ = witnessed.stations
+    kill_and_damage(first)
+    start_and_assert_waits_for_s2(first)
+    (witness.directory / STORE_NAME).unlink()
+    with pytest.raises(CommandFailed, match="s1 may have lost its last commits"):
+        station_command("recover", witness.directory)
+    station_command("recover", witness.directory, "--force")
+    witness.start()
+    broadcast(witnessed, "cy", "s1", [NEW])
+    assert Discontinuity in receive_through(witnessed.agent("bob", "s3"), NEW)
+
+
+@pytest.mark.long
+def test_run_alone_overrides_the_doubt(witnessed):
+    first = witnessed.station("s1")
+    kill_and_damage(first)
+    first.launch = lambda arguments, *rest: fork_command([*arguments, "--alone"], *rest)
+    first.start()
+    broadcast(witnessed, "cy", "s1", [NEW])
+    assert ask_health(first.directory).reason != "awaiting_peer"
+
+
+@pytest.mark.long
+def test_after_an_ordinary_kill_one_peer_is_enough(witnessed):
+    first = witnessed.station("s1")
+    first.start()
+    broadcast(witnessed, "cy", "s1", [NEW])
+    assert ask_health(first.directory).reason != "awaiting_peer"
+
+
+@pytest.mark.long
+def test_after_a_torn_write_the_station_continues_once_all_peers_have_answered(witnessed):
+    first, witness, _ = witnessed.stations
+    data = wal_of(first).read_bytes()
+    torn_commit = (struct.pack(">II", 1, 1) + data[16:24]).ljust(FRAME, b"\0")  # page, size and the log's salts
+    wal_of(first).write_bytes(data[: len(data) - (len(data) - 32) % FRAME] + torn_commit)
+    start_and_assert_waits_for_s2(first)
+    witness.start()
+    broadcast(witnessed, "ada", "s1", [NEW])
+    assert receive_through(witnessed.agent("bob", "s3"), NEW) == [*STORED, NEW]
+    assert not (first.directory / DOUBT_MARKER).exists()
+
+
+def test_a_log_that_was_checkpointed_before_its_damage_stops_the_station(tmp_path):
+    with LocalGroup(hosts=["ada", "bob"], directory=tmp_path) as group:
+        station = group.station("s1")
+        group.agent("bob").close()
+        broadcast(group, "ada", "s1", [EARLIER])
+        station.restart()  # empties the log, so that the commits before the damage cover few pages
+        broadcast(group, "ada", "s1", [DAMAGED, LATER])
+        station.kill()
+        log = wal_of(station).read_bytes()
+        with closing(sqlite3.connect(station.directory / STORE_NAME)) as connection:
+            connection.execute("PRAGMA wal_checkpoint")
+        wal_of(station).write_bytes(log)
+        flip(station, 32 + FRAME + 100)  # the commit after that of the start
+
+        station.spawn()
+        assert station.wait_end() == 3
+        assert "would mix older pages with newer ones" in station.output()
+        with pytest.raises(CommandFailed, match="restore"):
+            station_command("recover", station.directory)
 
 
 @pytest.fixture
