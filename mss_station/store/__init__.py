@@ -2,7 +2,7 @@
 
 Every write of a running station becomes durable in one place: the COMMIT in `Store._commit`, called by `Store.commit`.
 
-    store.py       `Store`, and read-only access for commands
+    store.py       `Store`; reading.py has the read-only access for commands
     opening.py     creating and checking the file; SQLite's durability settings
     wal.py         noticing commits that SQLite drops from a damaged write-ahead log
     locks.py       protection of the open files against other programs
@@ -25,12 +25,13 @@ The other modules read and write the tables of one subject each.
 
 from __future__ import annotations
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from roamcast.mss_station.store.batch import StoreWrite
 from roamcast.mss_station.store.mail import DropMailLost, MailStoreWrite, PutMailLost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
-from roamcast.mss_station.store.reserve import RESERVE_BYTES, RESERVE_NAME
-from roamcast.mss_station.store.store import (
-    Store,
+from roamcast.mss_station.store.reading import (
     read_entries,
     read_expired,
     read_found,
@@ -43,7 +44,19 @@ from roamcast.mss_station.store.store import (
     read_tail,
     verify_store,
 )
+from roamcast.mss_station.store.reserve import RESERVE_BYTES, RESERVE_NAME
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite
+
+if TYPE_CHECKING:
+    from roamcast.mss_station.store.store import Store
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import `Store` on demand, because most commands only read."""
+        if name != "Store":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return import_module(f"{__name__}.store").Store
+
 
 __all__ = [
     "DropMailLost",

@@ -63,7 +63,8 @@ def _listed_position(values: Values) -> int | None:
     return None if values[CHECKSUM] is None else int(values[0])
 
 
-def _entry(values: Values) -> BacklogEntry:
+def decode_entry(values: Values) -> BacklogEntry:
+    """Decode a row. Raises ValueError, TypeError or struct.error if it is corrupt."""
     row = columns.row(values[ID], values[0], values[ID + 1 : CHECKSUM])
     return BacklogEntry(values[0], row, values[1], columns.vector(values[2]), *values[3:ID])
 
@@ -104,7 +105,7 @@ class StoredBacklog:
         self._guard = guard
 
     def _entries(self, query: str, listed: inventory.ListId, after: int, limit: int) -> list[BacklogEntry]:
-        return self._guard.run(lambda: list(map(_entry, self._page(BACKLOG, query, listed, after, limit))))
+        return self._guard.run(lambda: list(map(decode_entry, self._page(BACKLOG, query, listed, after, limit))))
 
     def _page(self, table: Table, query: str, listed: inventory.ListId, after: int, limit: int) -> list[Values]:
         """Return the verified results of a query for the first `limit` keys of a list that are above `after`."""
@@ -142,8 +143,8 @@ class StoredBacklog:
             listed_first, listed_last = listed.pop(audience, (None, None))
             if _listed_position(first) not in (None, listed_first) or _listed_position(last) != listed_last:
                 raise disagreement((inventory.AUDIENCE, audience))
-            head = _entry(first)
-            ends.append((head, head if last == first else _entry(last)))
+            head = decode_entry(first)
+            ends.append((head, head if last == first else decode_entry(last)))
         if listed:
             raise disagreement((inventory.AUDIENCE, min(listed)))
         return ends

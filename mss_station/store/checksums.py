@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Sequence
-from itertools import starmap
+from itertools import chain, starmap
 from operator import itemgetter
 from typing import Any, Final
 from zlib import crc32
@@ -14,6 +14,7 @@ Values = tuple[Any, ...]
 
 INTEGER: Final = "INTEGER NOT NULL"
 BLOB: Final = "BLOB NOT NULL"
+STORED_TYPES: Final = frozenset({int, str, bytes, type(None)})
 
 
 class RowChecksum:
@@ -40,6 +41,23 @@ class RowChecksum:
         if self._others:
             sums = map(crc32, map(str.encode, map(ascii, map(self._others, rows))), sums)
         return list(sums)
+
+    def as_stored(self, rows: Sequence[Values]) -> Sequence[Values]:
+        """Return the rows as SQLite will return them. The `ascii` form of an enum or a bytearray would differ."""
+        if not self._others or STORED_TYPES.issuperset(map(type, chain.from_iterable(map(self._others, rows)))):
+            return rows
+        return [tuple(map(_as_stored, row)) for row in rows]
+
+
+def _as_stored(value: Any) -> Any:
+    match value:
+        case None:
+            return None
+        case int():
+            return int(value)
+        case str():
+            return str.__str__(value)
+    return bytes(memoryview(value))
 
 
 def _tuple_getter(indexes: list[int]) -> Callable[[Values], Any]:

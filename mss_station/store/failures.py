@@ -40,7 +40,7 @@ def translate_errors(path: Path, work: Callable[[], T]) -> T:
     """Return the result of `work`, translating SQLite and decoding errors of the store at `path` into StoreError."""
     try:
         return work()
-    except Error:
+    except (Error, UnicodeEncodeError):  # the second is about a parameter, and not about the store
         raise
     except sqlite3.Error as error:
         raise failure(error, path) from error

@@ -7,6 +7,7 @@ Steps create tables in their current form, so later steps add only the columns t
 from __future__ import annotations
 
 import json
+import logging
 import re
 import sqlite3
 from collections.abc import Callable
@@ -15,12 +16,15 @@ from typing import Final
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, UNREVIEWED, Legacy, RecordImage
 from roamcast.mss_station.store import columns, inventory, tables
 from roamcast.mss_station.store.checksums import INTEGER, Values
+from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.older_checksums import json_checksum
 from roamcast.mss_station.store.own_row import change_own
 from roamcast.mss_station.store.schema import DEFINITIONS, SCHEMA_VERSION, column_types, schema_checksum, stored_columns
 from roamcast.mss_station.store.spools import OF_RECORD
 from roamcast.mss_station.store.table import ROWS_PER_FETCH, Table
+
+_log = logging.getLogger("roamcast.station")
 
 
 def migrate(connection: Connection) -> None:
@@ -128,6 +132,8 @@ def _from_8(connection: Connection) -> None:
     """Give every row outside the backlog a checksum of the one kind, and start the counts and the inventory."""
     _create(connection, "inventory")
     _add_column(connection, "self", "schema_checksum")
+    for table in tables.ARCHIVES:
+        _delete_corrupt_rows(connection, table)
     for table in tables.ALL:
         if table.has_payload and "item_checksum" not in stored_columns(connection, table.name):
             connection.execute(f"ALTER TABLE {table.name} RENAME COLUMN checksum TO item_checksum")
@@ -140,6 +146,15 @@ def _from_8(connection: Connection) -> None:
         table.start_count(connection)
     spooled = [key for (key,) in connection.execute("SELECT id FROM spool_item")]
     inventory.add(connection, {(inventory.SPOOLED, 0): spooled})
+
+
+def _delete_corrupt_rows(connection: Connection, table: Table) -> None:
+    """Delete the corrupt rows of an archive. They did not stop earlier releases, and must not prevent an upgrade."""
+    found = connection.execute(f"SELECT {table.selection} FROM {table.name}")
+    if keys := [table.key_of(row) for row in found if not table.is_intact(connection, row[:-1], row[-1])]:
+        load_lan(connection)  # raises if the station needs one of them
+        connection.executemany(f"DELETE FROM {table.name} {table.by_key}", keys)
+        _log.warning("history_damaged: deleting %d corrupt rows of %s; check the disk", len(keys), table.name)
 
 
 def _renew_checksums(connection: Connection, table: Table) -> None:

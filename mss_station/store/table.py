@@ -66,7 +66,8 @@ class Table:
         self.width = len(self.columns)
         self.selection = ", ".join([*self.columns, checksum])
         self.by_key = "WHERE " + " AND ".join(f"{column} = ?" for column in self.key)
-        self.checksums = RowChecksum([types.get(column, INTEGER) for column in self.columns]).of
+        self._checksum = RowChecksum([types.get(column, INTEGER) for column in self.columns])
+        self.checksums = self._checksum.of
         self._stored_checksum = itemgetter(self.width)
         self._get = f"SELECT {self.selection} FROM {name} {self.by_key}"
         self.checksum_columns: list[str] = [checksum, *(excerpt.checksum_columns if excerpt else ())]
@@ -88,7 +89,7 @@ class Table:
         except (TypeError, struct.error):
             pass  # the loop finds the row
         for values in found:
-            if not self._is_intact(connection, values[: self.width], values[self.width]):
+            if not self.is_intact(connection, values[: self.width], values[self.width]):
                 raise Corrupt(f"{self._describe(values)} of {self.name} is corrupt: its checksum is wrong")
 
     def _describe(self, row: Values) -> str:
@@ -96,7 +97,8 @@ class Table:
             return f"message {message_id(key)}"
         return f"row {row[0]!r:.200}"
 
-    def _is_intact(self, connection: Connection, row: Values, checksum: Any) -> bool:
+    def is_intact(self, connection: Connection, row: Values, checksum: Any) -> bool:
+        """Return whether a row matches its stored checksum."""
         if checksum is None and self.has_older_rows:
             return True
         with suppress(TypeError, struct.error):
@@ -202,7 +204,7 @@ class Table:
         if not rows:
             return 0
         try:
-            checksums = [self.checksums(rows)]
+            checksums = [self.checksums(self._checksum.as_stored(rows))]
             if self._excerpt:
                 excerpt, extract = self._excerpt
                 checksums.append(excerpt.checksums(list(map(extract, rows))))

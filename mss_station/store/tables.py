@@ -58,4 +58,6 @@ MAIL_ACKED: Final = Table("mail_acked")
 MAIL_RETIRED: Final = Table("mail_retired")
 MAIL_LOST: Final = Table("mail_lost")
 
+ARCHIVES: Final = (LAN_FOUND, LAN_HISTORY)
+"""The tables whose rows, apart from the latest history, are only shown to operators."""
 ALL: Final = [value for value in list(globals().values()) if isinstance(value, Table) and value is not BACKLOG_EXCERPT]

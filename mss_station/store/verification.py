@@ -1,4 +1,4 @@
-"""The check of a whole store, which reads every row and payload. Its memory does not grow with the store."""
+"""The check of a whole store, which reads every row and payload. Its memory does not grow with the backlog."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from roamcast.mss_station.store import columns, inventory, older_checksums, opening, tables
+from roamcast.mss_station.store.backlog import decode_entry
 from roamcast.mss_station.store.backlog_writes import lists_of
 from roamcast.mss_station.store.checksums import Corrupt
+from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loading import check_log
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.schema import stored_columns
@@ -24,19 +26,24 @@ def verify(connection: Connection, path: Path) -> None:
     opening.check_schema(connection)
     opening.check_pages_and_indexes(connection, path)
     for table in tables.ALL:
-        if stored_columns(connection, table.name):
+        # Earlier releases ran and took backups with a corrupt row in an archive. The migration deletes it.
+        is_exempt = connection.has_older_format and table in tables.ARCHIVES
+        if stored_columns(connection, table.name) and not is_exempt:
             _verify_rows(connection, table)
             if table.has_payload:
                 _verify_payloads(connection, table)
-    if not connection.has_older_format:
+    if connection.has_older_format:
+        load_lan(connection)
+    else:
         _verify_rows(connection, tables.BACKLOG_EXCERPT)
         check_log(connection)
         _verify_inventory(connection)
 
 
 def _verify_rows(connection: Connection, table: Table) -> None:
-    for _ in table.all(connection):
-        pass
+    for row in table.all(connection):
+        if table is tables.BACKLOG:
+            decode_entry(row)  # the only check of a row from before format 9
 
 
 def _verify_payloads(connection: Connection, table: Table) -> None:

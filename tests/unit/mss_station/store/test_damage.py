@@ -10,17 +10,28 @@ import struct
 import zlib
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import partial
 from pathlib import Path
 
 import pytest
 
 from roamcast.middleware.model.backlog import TrimBacklog
+from roamcast.middleware.model.config_records import Entry, PutEntry, Version
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.mail_records import PutRetired
 from roamcast.middleware.model.writes import DropHost, PutHostState, PutView
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import STORE_NAME, PutMailLost, PutTail, Store, opening, tables, verify_store
+from roamcast.mss_station.store import (
+    STORE_NAME,
+    PutMailLost,
+    PutTail,
+    Store,
+    opening,
+    read_entries,
+    tables,
+    verify_store,
+)
 from roamcast.mss_station.store.copying import copy_store as copy_for_backup
 from roamcast.mss_station.store.schema import DEFINITIONS, column_types, primary_key
 from tests.damage.flips import Flip, choose_flip
@@ -209,3 +220,12 @@ def test_the_checksum_is_the_one_that_stores_hold() -> None:
     row = ("k\u00e9y", 1, -2, "n", 3, b"\x00'", None, None, None, 4, b"sig", "[]")
     content = struct.pack("<3q", 1, -2, 3) + b"sig" + rb"""('k\xe9y', 'n', b"\x00'", None, None, None, 4, '[]')"""
     assert tables.LAN_ENTRY.checksums([row]) == [zlib.crc32(content)]
+
+
+def test_unusual_values_do_not_look_like_damage(directory) -> None:
+    key = StrEnum("Keys", {"ADA": "hosts/ada"}).ADA
+    with Store.open(directory, IDENTITY) as store:
+        store.commit([PutEntry(Entry(key, Version(2, 0, "north", 1), bytearray(b"1"), Version(1, True, "north", 1)))])
+    assert read_entries(directory, [key])[key].value == b"1"
+    with pytest.raises(UnicodeEncodeError):
+        read_entries(directory, ["hosts/\udcff"])

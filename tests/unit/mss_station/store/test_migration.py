@@ -170,6 +170,35 @@ def test_the_work_of_a_migration_does_not_grow_with_the_backlog(tmp_path: Path) 
     assert count_instructions(5000) == count_instructions(5)
 
 
+def test_an_older_backlog_row_that_cannot_be_decoded_fails_the_whole_check(tmp_path: Path) -> None:
+    old = with_older_backlog(tmp_path, 5)
+    query(old, "UPDATE backlog SET kind = kind | 64 WHERE position = 3")
+    with pytest.raises(StoreDamaged):
+        verify_store(old)
+    Store.open(old, owner(old)).close()
+    with pytest.raises(StoreDamaged):
+        verify_store(old)
+
+
+def test_corrupt_history_prevents_a_migration_only_if_the_station_needs_it(tmp_path: Path, caplog) -> None:
+    old = V0_5.unpack("group", tmp_path) / "south"
+    for time in (1, 2):
+        line = with_checksum("hosts/gone", time, 0, "north", 1, *[None] * 5, b"", "[]", 5, *[None] * 4)
+        query(old, f"INSERT INTO lan_history VALUES ({','.join('?' * len(line))})", *line)
+    needed, lan = copy_store(old, tmp_path / "needed"), read_lan(old)
+
+    query(old, "UPDATE lan_history SET wall = 4 WHERE time = 1")
+    verify_store(old)
+    assert migrated(old).lan == lan
+    assert "history_damaged" in caplog.text
+    verify_store(old)
+
+    query(needed, "UPDATE lan_history SET wall = 4 WHERE time = 2")
+    for check in (verify_store, migrated):
+        with pytest.raises(StoreDamaged):
+            check(needed)
+
+
 def test_a_tail_of_format_2_is_discarded(tmp_path: Path) -> None:
     old = older_store(2, tmp_path)
     query(old, "INSERT INTO log_tail VALUES (1 << 40, x'61')")
