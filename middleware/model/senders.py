@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from roamcast.middleware.model.backlog import BacklogMessage
 from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind, Row
+
+if TYPE_CHECKING:
+    from roamcast.middleware.model.backlog import BacklogMessage
 
 Hosts = Container[int] | None
 """A set of host numbers; None for all hosts."""
