@@ -27,6 +27,7 @@ from roamcast.mss_station.system.control import (
     TooManyClients,
     ask,
 )
+from roamcast.mss_station.system.markers import quoted
 
 if TYPE_CHECKING:
     from roamcast.mss_station.requests.offline import StoppedStation
@@ -134,9 +135,9 @@ class AdminSession:
         """Wait until a peer has the committed changes, if the group keeps two copies. Otherwise set `warnings`."""
         if self._stopped is not None:
             if self._has_changed_stopped and self._stopped.wants_second_copy:
-                self.warnings = (SINGLE_COPY.format(cause="it is stopped", path=self._path),)
+                self.warnings = (SINGLE_COPY.format(cause="it is stopped", path=quoted(self._path)),)
         elif self._mark is not None and not self._is_confirmed(self._mark):
-            self.warnings = (SINGLE_COPY.format(cause="no other station has confirmed it", path=self._path),)
+            self.warnings = (SINGLE_COPY.format(cause="no other station has confirmed it", path=quoted(self._path)),)
 
     def _is_confirmed(self, mark: Json) -> bool:
         """Return whether a peer confirms the changes up to `mark` within `COPY_WAIT_S`."""

@@ -29,6 +29,7 @@ from roamcast.mss_station.store import read_entries, read_found, read_history, r
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json, ask
 from roamcast.mss_station.system.files import read_station
+from roamcast.mss_station.system.markers import quoted
 
 ONE_COPY = (
     "with failover on and settings/copies 1, a host may have to wait for a station that is down, and losing that "
@@ -125,7 +126,9 @@ class Config:
         if key.startswith(GROUPS):
             check_group(key.removeprefix(GROUPS))
             before = drop_requests(path, key.removeprefix(GROUPS), members_kept)
-        if_unanswered = f"the change may or may not have been made; check with mss-station config get {path} {key}"
+        if_unanswered = (
+            f"the change may or may not have been made; check with mss-station config get {quoted(path)} {key}"
+        )
         with session(path, if_unanswered) as station:
             for step in before:
                 station.request(step)

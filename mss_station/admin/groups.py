@@ -26,6 +26,7 @@ from roamcast.mss_station.config.topic_schema import (
 )
 from roamcast.mss_station.store import read_entries
 from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.markers import quoted
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +96,9 @@ class Groups:
         path, key = self._path, group_key(name)
         is_new = value_in(read_entries(path, [key]).get(key)) is None
         versions: Json = {}
-        if_unanswered = f"the change may or may not have been made; check with mss-station host-groups list {path}"
+        if_unanswered = (
+            f"the change may or may not have been made; check with mss-station host-groups list {quoted(path)}"
+        )
         with session(path, if_unanswered) as station:
             for request in requests:
                 versions |= station.request(request)["versions"]

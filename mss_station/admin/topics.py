@@ -28,6 +28,7 @@ from roamcast.mss_station.config.topic_updates import no_topic
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import Json, NotRunning, ask
+from roamcast.mss_station.system.markers import quoted
 
 Permission = Literal["send", "receive"]
 DEFAULT_KEY: Final = setting_key("topic-default")
@@ -120,7 +121,7 @@ class Topics:
 
     def _change(self, request: Json) -> Change:
         path = self._path
-        if_unanswered = f"the change may or may not have been made; check with mss-station topics list {path}"
+        if_unanswered = f"the change may or may not have been made; check with mss-station topics list {quoted(path)}"
         with session(path, if_unanswered) as station:
             answer = station.request(request)
         name, versions = request["name"], answer["versions"]

@@ -11,6 +11,7 @@ from roamcast.mss_station.system.supported import POSIX_NEEDED, is_posix
 from roamcast.transport.signal_handlers import restoring_handlers
 
 COULD_NOT_RUN: Final = 3
+REPEATABLE_COMMANDS: Final = frozenset({"backup", "recover", "restore"})
 BACKEND_COMMANDS: Final = frozenset({"api", "bridge"})
 BACKEND_MODULES: Final = ("fastapi", "psycopg", "pydantic", "starlette", "uvicorn")
 
@@ -30,6 +31,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
         with restoring_handlers():
             return execute(arguments)
+    except KeyboardInterrupt:
+        if REPEATABLE_COMMANDS.isdisjoint(arguments[:1]):
+            raise
+        print("mss-station: interrupted; run the same command again", file=sys.stderr)
+        return COULD_NOT_RUN
     except ModuleNotFoundError as error:
         from roamcast.transport.extras import how_to_install  # not at the top, so that short commands start quickly
 

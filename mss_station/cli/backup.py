@@ -13,15 +13,16 @@ from roamcast.mss_station.cli.arguments import Commands, add_command, check_stat
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import counted
 from roamcast.mss_station.cli.overview import SUMMARIES
-from roamcast.mss_station.errors import DirectoryInUse, StoreUnusable, UsageError
-from roamcast.mss_station.log.former import REPLACED
+from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.setup.backup import write_backup
 from roamcast.mss_station.setup.damage import is_marked
+from roamcast.mss_station.setup.join import JoinError, JoinInterrupted, NotAdmitted
 from roamcast.mss_station.setup.recovery import Recovery, recover
 from roamcast.mss_station.setup.restore import unpack
 from roamcast.mss_station.setup.salvage import LostMail
 from roamcast.mss_station.store import read_incomplete
 from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.markers import command_for, quoted
 from roamcast.transport.plain_text import printable
 from roamcast.transport.wire.invitation import parse
 
@@ -40,8 +41,8 @@ NOT_MARKED: Final = """\
 Nothing shows that {dir} is damaged or an old copy. After a crash or a power loss, `mss-station run` suffices.
 Replace the station for good? [y/N]"""
 ONLY_MARKED: Final = """\
-The station in {dir} has stopped as damaged, but a check finds no damage now. If you have put its intact store back,
-`mss-station run` suffices. Otherwise it needs this repair.
+The station in {dir} has stopped as damaged or failed a check, but no damage is found now. If you have put its intact
+store back, `mss-station run` suffices. Otherwise it needs this repair.
 Replace the station for good? [y/N]"""
 
 
@@ -91,7 +92,8 @@ def add_parsers(commands: Commands) -> None:
         "--force",
         action="store_true",
         help="Replace a damaged store although some peers do not answer or are still being rebuilt. Messages that "
-        "only this station and those peers hold can be lost.",
+        "only this station and those peers hold can be lost. The repair still finishes only once each missing peer "
+        "has returned, been repaired or been declared lost.",
     )
 
 
@@ -130,15 +132,11 @@ def backup(options: argparse.Namespace) -> str:
 def restore(options: argparse.Namespace) -> str:
     """Unpack a backup, and make a new station of it."""
     choices = _choices(options)
-    info = unpack(options.file, options.dir, Clock().wall())
+    info, former = unpack(options.file, options.dir, choices, Clock().wall())
     _progress(f"unpacked the backup of {info.station} from {info.time}")
-    try:
-        return _recover(options, choices)
-    except StoreUnusable as error:
-        raise type(error)(
-            f"the store in {options.file} cannot be used, so try another backup. Any former files of the station are "
-            f"in {options.dir / REPLACED}*. After the unpacking, {error}"
-        ) from error
+    if former is not None:
+        _progress(f"the station's former files are in {former}; keep them until its delivery log has been uploaded")
+    return _recover(options, choices)
 
 
 def recover_directory(options: argparse.Namespace) -> str:
@@ -158,7 +156,7 @@ def _confirm(options: argparse.Namespace) -> None:
         question = ONLY_MARKED if is_marked(options.dir) else NOT_MARKED
         print(printable(question.format(dir=options.dir)), end=" ", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-            raise UsageError(f"nothing was changed; to start the station, run: mss-station run {options.dir}")
+            raise UsageError(f"nothing was changed; to start the station, run: mss-station run {quoted(options.dir)}")
 
 
 def _choices(options: argparse.Namespace) -> Recovery:
@@ -169,7 +167,13 @@ def _choices(options: argparse.Namespace) -> Recovery:
 
 
 def _recover(options: argparse.Namespace, choices: Recovery) -> str:
-    result = recover(options.dir, choices, Clock().wall(), _progress, lambda: _confirm(options))
+    resume = f"to continue, run this with the same options: {command_for('recover', options.dir)}"
+    try:
+        result = recover(options.dir, choices, Clock().wall(), _progress, lambda: _confirm(options))
+    except (KeyboardInterrupt, JoinInterrupted):
+        raise JoinError(f"interrupted; {resume}") from None
+    except NotAdmitted as error:
+        raise JoinError(f"not admitted in time: {error.state}; {resume}") from error
     station, remains = result.station, result.remains
     if result.alone and read_incomplete(options.dir):
         warn([INCOMPLETE_COPY])
@@ -194,7 +198,7 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
         )
     return (
         f"station {station.id} replaces the old one in group {station.group}, in slot {station.slot}\n{source}\n"
-        f"Start it with: mss-station run {options.dir}"
+        f"Start it with: mss-station run {quoted(options.dir)}"
     )
 
 
@@ -203,11 +207,15 @@ def _describe_mail(mail: LostMail | None) -> str:
         return "Any station mail that was unread or not yet sent is lost; it cannot be listed from the old store."
     kinds = (("Unread station mail from {} is lost", mail.unread), ("Station mail to {} may be lost", mail.unconfirmed))
     lines = [
-        f"{text.format(id)}: {counted(len(numbers), 'message')}, numbered from {numbers[0]} to {numbers[-1]}."
+        f"{text.format(id)}: {counted(len(numbers), 'message')}, {_describe_numbers(numbers)}."
         for text, by_station in kinds
         for id, numbers in by_station.items()
     ]
     return "\n".join(lines) or "The old store held no station mail."
+
+
+def _describe_numbers(numbers: list[int]) -> str:
+    return f"number {numbers[0]}" if len(numbers) == 1 else f"numbered from {numbers[0]} to {numbers[-1]}"
 
 
 def _progress(text: str) -> None:

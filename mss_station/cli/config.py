@@ -27,6 +27,7 @@ from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS
 from roamcast.mss_station.config.topic_schema import some_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.system.control import Json, NotRunning
+from roamcast.mss_station.system.markers import quoted
 from roamcast.transport.values import choice_argument, seconds_argument
 
 LINE_CHARS: Final = 100
@@ -296,7 +297,7 @@ def declare_fresh(options: argparse.Namespace) -> str:
     try:
         was_stale = Admin(options.dir).config.declare_fresh()
     except NotRunning as error:
-        raise Error(f"{error}; start it first with: mss-station run {options.dir}") from None
+        raise Error(f"{error}; start it first with: mss-station run {quoted(options.dir)}") from None
     if options.json:
         return json.dumps({"was_stale": was_stale})
     state = "was stale" if was_stale else "was not stale"

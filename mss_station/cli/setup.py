@@ -29,6 +29,7 @@ from roamcast.mss_station.setup.join import NewStation, Rejoin, join
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import create_station, typed_endpoint
+from roamcast.mss_station.system.markers import quoted
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.text_files import TextError, decode_text
 from roamcast.transport.values import DURATIONS, choice_argument, count_argument, format_number
@@ -214,7 +215,8 @@ def join_group(options: argparse.Namespace) -> str:
     if (advice := failover_advice(1 + len(registry.stations()), registry.settings().failover)) is not None:
         sys.stderr.write(f"{advice}\n")
     return (
-        f"station {info.id} joined group {info.group} in slot {info.slot}; start it with: mss-station run {directory}"
+        f"station {info.id} joined group {info.group} in slot {info.slot}; "
+        f"start it with: mss-station run {quoted(directory)}"
     )
 
 
@@ -231,7 +233,9 @@ def rotate(options: argparse.Namespace) -> str:
             rotation.begin(path, wanted_record(path, config.info, registry.own_record()))
         return {"waits_for": []}
 
-    if_unanswered = f"the keys may or may not have changed; check with mss-station config history {path} stations/ID"
+    if_unanswered = (
+        f"the keys may or may not have changed; check with mss-station config history {quoted(path)} stations/ID"
+    )
     request = {"command": "keys rotate", "hosts": options.hosts}
     with session(path, if_unanswered) as station:
         waits_for = station.request(request, rotate_offline)["waits_for"]
@@ -240,7 +244,7 @@ def rotate(options: argparse.Namespace) -> str:
     if options.hosts:
         return (
             "replaced the key for hosts; a host that knows only the old key needs a new credential to attach here: "
-            f"mss-station hosts refresh {path} FILE"
+            f"mss-station hosts refresh {quoted(path)} FILE"
         )
     waiting = f"; waiting for {', '.join(waits_for)}" if waits_for else ""
     return f"created new keys; they take effect when every station accepts them{waiting}"

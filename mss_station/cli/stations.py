@@ -14,6 +14,7 @@ from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import Json, NotRunning, ask
+from roamcast.mss_station.system.markers import quoted
 
 # Templates for the output of `retire`, filled in from the station's answer.
 RETIRING: Final = """\
@@ -209,4 +210,4 @@ def retire(options: argparse.Namespace) -> str:
     if count:
         templates.append(STRANDED)
     examples = ", ".join([*names, "..."] if count > len(names) else names)
-    return "\n".join(templates).format(**done, dir=options.dir, hosts=counted(count, "host"), examples=examples)
+    return "\n".join(templates).format(**done, dir=quoted(options.dir), hosts=counted(count, "host"), examples=examples)

@@ -20,7 +20,6 @@ from roamcast.mss_station.system.markers import rollback_reason
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.format import SegmentHeader, key_id
-from roamcast.transport.segment.keys import publics
 from roamcast.transport.segment.reader import read_header
 
 SET_ASIDE: Final = "store.old-"
@@ -51,7 +50,7 @@ def former_logs(
 
     Three kinds are left out. A rolled-back station may have signed other segments under the same numbers. A log that
     is older than `logs-keep` would bring back files that the destination has expired. And if the configuration lacks
-    the writer's key, as after a restore, the upload would remove that key from keys.json.
+    the writer's key, as after restoring a backup from before a rotation, the upload would remove it from keys.json.
     """
     oldest = wall - int(registry.value("logs-keep") or registry.default("logs-keep"))
     for folder in sorted(each for prefix in (SET_ASIDE, REPLACED) for each in directory.glob(f"{prefix}*/")):
@@ -60,13 +59,33 @@ def former_logs(
         except OSError as error:  # this must not stop the upload of the current log
             _log.warning("old_log_unreadable: %s is not uploaded (%s); make it readable, or remove it", folder, error)
             continue
-        if header is None or (record := registry.record(header.id)) is None:
+        if header is None:
             continue
-        if header.generation == record.generation and header.key in map(key_id, publics(record.signing)):
-            writer = replace(
-                own, id=record.id, slot=record.slot, generation=record.generation, signing_key=record.signing[0]
+        if (key := _signing_key(header, registry)) is None:
+            _log.warning(
+                "old_log_unknown: %s is not uploaded, because the configuration lacks the key of %s or has given its "
+                "id or slot to another station; archive the folder elsewhere",
+                folder,
+                header.id,
             )
-            yield folder, writer
+            continue
+        yield folder, replace(own, id=header.id, slot=header.slot, generation=header.generation, signing_key=key)
+
+
+def _signing_key(header: SegmentHeader, registry: ConfigRegistry) -> str | None:
+    """Return the newest key of a segment's writer, or None if no valid keys.json can be written for it.
+
+    The station of an earlier restore has no record in the backup, but has inherited a key that is recorded there.
+    """
+    members = registry.members()
+    recorded = [each for each in members if each.id == header.id or each.slot == header.slot]
+    if any(each.generation != header.generation for each in recorded):
+        return None
+    for record in recorded or members:
+        for key in record.signing:
+            if key_id(bytes.fromhex(key)) == header.key:
+                return record.signing[0] if recorded else key
+    return None
 
 
 def _newest_header(folder: Path, oldest: int) -> SegmentHeader | None:

@@ -17,12 +17,13 @@ from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import HOSTS_FILE, NEXT_FILE
-from roamcast.mss_station.errors import UsageError
-from roamcast.mss_station.setup.damage import check_owner
+from roamcast.mss_station.errors import StoreError, UsageError
+from roamcast.mss_station.setup.damage import check_owner, remember
 from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.copying import copy_store
 from roamcast.mss_station.system.files import CURVE_FILE, SIGNING_FILE, STATION_FILE, read_station
+from roamcast.mss_station.system.markers import quoted
 from roamcast.mss_station.system.wakeup_key import WAKEUP_KEY_FILE
 from roamcast.transport.durable_files import open_private, sync_file, sync_folder
 from roamcast.transport.wire.invitation import utc
@@ -58,16 +59,20 @@ def write_backup(directory: Path, file: Path, wall: int) -> BackupInfo:
 
     Raises:
         UsageError: `file` cannot be used.
-        KeyFileError, StoreError: The station cannot be read, or its store is damaged.
+        KeyFileError, StoreError: The station cannot be read, or its store is damaged, which marks the directory.
         OSError: The backup cannot be written.
     """
     own = read_station(directory).info
     info = BackupInfo(own.group, own.id, utc(wall // SECOND))
     _check_target(file, info)
-    check_owner(directory, own)
     with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as name:
         scratch = Path(name)
-        copy_store(directory, scratch)
+        try:
+            check_owner(directory, own)
+            copy_store(directory, scratch)
+        except StoreError as error:
+            remember(directory, error)
+            raise
         with open(open_private(scratch / "archive", os.O_WRONLY | os.O_CREAT), "wb") as stream:
             with zipfile.ZipFile(
                 stream, "w", zipfile.ZIP_DEFLATED, compresslevel=1, strict_timestamps=False
@@ -121,7 +126,7 @@ def extract_backup(file: Path, directory: Path) -> BackupInfo:
 def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, BackupInfo]]:
     """Yield a backup's archive and origin. Damage that shows while it is read raises UsageError."""
     if file.is_dir():
-        raise UsageError(f"{file} is a folder; if it is a copy of a station, run: mss-station recover {file}")
+        raise UsageError(f"{file} is a folder; if it is a copy of a station, run: mss-station recover {quoted(file)}")
     if not file.exists():
         raise UsageError(f"{file} does not exist; name a file that `mss-station backup` wrote")
     try:

@@ -57,6 +57,13 @@ def mark(directory: Path, error: StoreError) -> None:
     replace_file(directory / DAMAGE_MARKER, printable(error.diagnosis or "its store was given up;") + "\n")
 
 
+def remember(directory: Path, error: StoreError) -> None:
+    """Try to mark the directory if `error` shows damage. A missing store needs no marker."""
+    if error.diagnosis is not None and not isinstance(error, StoreMissing):
+        with suppress(KeyFileError):  # a failing disk must not hide the first error
+            mark(directory, error)
+
+
 def unmark(directory: Path) -> None:
     """Remove the marker, if there is one."""
     (directory / DAMAGE_MARKER).unlink(missing_ok=True)
@@ -64,7 +71,7 @@ def unmark(directory: Path) -> None:
 
 @contextmanager
 def remembering(directory: Path, own: StationInfo) -> Iterator[None]:
-    """Mark the directory if the block raises an error that shows damage. A missing store needs no marker.
+    """Mark the directory if the block raises an error that shows damage.
 
     Raises:
         StoreError: The directory is marked already, and its store is still unusable. The block has not run.
@@ -74,7 +81,5 @@ def remembering(directory: Path, own: StationInfo) -> Iterator[None]:
             raise damage
         yield
     except StoreError as error:
-        if error.diagnosis is not None and not isinstance(error, StoreMissing):
-            with suppress(KeyFileError):  # a failing disk must not hide the first error
-                mark(directory, error)
+        remember(directory, error)
         raise

@@ -20,6 +20,7 @@ from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import CURVE_FILE, STATION_FILE, create_station, read_station, replace_file
+from roamcast.mss_station.system.markers import quoted
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort, loopback_endpoint
 from roamcast.transport.errors import KeyFileError
 
@@ -88,7 +89,7 @@ def _check_existing(directory: Path, port: int | None) -> None:
     if not all(bound.startswith(f"tcp://{LOOPBACK}:") for bound in (config.bind_hosts, config.bind_stations)):
         raise UsageError(
             f"{directory / STATION_FILE} has an address other than {LOOPBACK}, so this is no longer a development "
-            f"station; start it with: mss-station run {directory}"
+            f"station; start it with: mss-station run {quoted(directory)}"
         )
     if port is not None and config.bind_hosts != loopback_endpoint(port):
         raise UsageError(
@@ -100,7 +101,7 @@ def _check_existing(directory: Path, port: int | None) -> None:
 def _foreign(directory: Path) -> UsageError:
     return UsageError(
         f"{directory} holds a station that `mss-station dev` did not create, and is left unchanged; choose a new "
-        f"directory, or start this station with: mss-station run {directory}"
+        f"directory, or start this station with: mss-station run {quoted(directory)}"
     )
 
 
@@ -145,6 +146,6 @@ def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> lis
         elif not file.exists():  # it may have been moved to a device, which a new key would lock out
             warnings.append(
                 f"host {name} is enrolled, but {file} is missing; to replace its key: mss-station hosts rekey "
-                f"{directory} {name} --out {file}"
+                f"{quoted(directory)} {name} --out {quoted(file)}"
             )
     return warnings

@@ -88,6 +88,10 @@ class SponsorSilent(JoinError):
     """The sponsor has not been reached within the time that the caller allows for that."""
 
 
+class JoinInterrupted(JoinError):
+    """The operator has interrupted the join."""
+
+
 class NotAdmitted(JoinError):
     """The time for the join has run out. `state` is the last line of progress."""
 
@@ -181,7 +185,7 @@ def join(
                 station.binds if isinstance(station, NewStation) else None,
             )
         except KeyboardInterrupt:
-            raise JoinError(f"interrupted; {RESUME_HINT}") from None
+            raise JoinInterrupted(f"interrupted; {RESUME_HINT}") from None
 
 
 def own_token(keys: CurveKeys, peer: StationInfo, wall: int) -> Token:

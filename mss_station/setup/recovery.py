@@ -22,7 +22,7 @@ from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.errors import StoreError, StoreIdentity, StoreUnusable, UsageError
+from roamcast.mss_station.errors import StoreDamaged, StoreError, StoreIdentity, StoreUnusable, UsageError
 from roamcast.mss_station.log.former import REPLACED
 from roamcast.mss_station.setup import damage, init, join_files, repair
 from roamcast.mss_station.setup.join import (
@@ -40,7 +40,7 @@ from roamcast.mss_station.setup.roll_call import routed
 from roamcast.mss_station.store import STORE_NAME, PutMailLost, StationIdentity, Store, StoreWrite, read_lan
 from roamcast.mss_station.store.copying import copy_store, reassign_store
 from roamcast.mss_station.system.files import StationInfo, read_station
-from roamcast.mss_station.system.markers import rollback_reason
+from roamcast.mss_station.system.markers import quoted, rollback_reason
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import SLOT_MAX
@@ -70,6 +70,10 @@ class Recovery:
     id: str | None = None
     slot: int | None = None
     force: bool = False
+
+    def continues_alone(self, registry: ConfigRegistry) -> bool:
+        """Return whether the new station is built from the copy with the configuration `registry`."""
+        return self.token is None and (self.alone or not registry.stations())
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +127,9 @@ def recover(
             progress(str(error))
             confirm()
             found = error
-        if found is not None:
+        if found is not None and not (isinstance(found, StoreDamaged) and _is_unused_copy(source, old, choices)):
+            if not damage.is_marked(source):
+                damage.remember(source, found)
             return _repair(directory, found, choices, wall, progress)
         registry = ConfigRegistry(old, read_lan(source).entries)
         is_marked = damage.is_marked(source)
@@ -132,13 +138,21 @@ def recover(
             if is_repeated and registry.stations() and (remains := repair.read_remains(directory, old)) is not None:
                 return Recovered(old, False, remains)
             confirm()
-        if choices.token is None and (choices.alone or not registry.stations()):
+        if choices.continues_alone(registry):
             return Recovered(_continue_alone(directory, old, registry, choices, wall), alone=True)
         if is_marked:
             return _repair(directory, None, choices, wall, progress)
         _check_no_slot(choices)
         peers = registry.stations() if choices.token is None else []
         return Recovered(_return_to_group(directory, peers, choices, wall, progress), alone=False)
+
+
+def _is_unused_copy(source: Path, old: StationInfo, choices: Recovery) -> bool:
+    """Return whether the store is an old copy of which only the configuration is needed, and that is readable."""
+    if rollback_reason(source) is not None:
+        with suppress(StoreError):
+            return not choices.continues_alone(ConfigRegistry(old, read_lan(source).entries))
+    return False
 
 
 def _check_no_slot(choices: Recovery) -> None:
@@ -202,8 +216,8 @@ def _return_to_group(
         return rejoin(directory, choices.token).info
     raise refusal or JoinError(
         f"no other station of group {old.info.group} has answered. Start one, then run: mss-station recover "
-        f"{directory}. If keys or stations have changed since the copy was made, declare {old.info.id} lost at a "
-        "running station, run `mss-station invite` there, and add --token. If all other stations are lost for good, "
+        f"{quoted(directory)}. If keys or stations have changed since the copy was made, declare {old.info.id} lost at "
+        "a running station, run `mss-station invite` there, and add --token. If all other stations are lost for good, "
         "add --alone"
     )
 
@@ -237,8 +251,8 @@ def _check_no_later_peers(directory: Path, registry: ConfigRegistry, peers: list
     if later:
         raise UsageError(
             f"the backup is from before {', '.join(later)} joined the group. To return to the group, declare this "
-            f"station lost at another one, run `mss-station invite` there, and then: mss-station recover {directory} "
-            "--token TOKEN. If all other stations are lost for good, use --alone instead"
+            "station lost at another one, run `mss-station invite` there, and then: mss-station recover "
+            f"{quoted(directory)} --token TOKEN. If all other stations are lost for good, use --alone instead"
         )
 
 

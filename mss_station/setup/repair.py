@@ -22,6 +22,7 @@ from roamcast.mss_station.setup import damage, join_files
 from roamcast.mss_station.setup.join import JoinError, NotAdmitted
 from roamcast.mss_station.setup.roll_call import call_roll
 from roamcast.mss_station.setup.salvage import LostMail, salvage_mail, salvage_peers, salvage_tail
+from roamcast.mss_station.system.control import ControlConnection, ControlError, TooManyClients
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import StationConfig, StationInfo
 from roamcast.mss_station.system.markers import command_for, damage_advice, rollback_reason
@@ -47,9 +48,18 @@ def lock_for_repair(directory: Path) -> DirectoryLock:
         try:
             return DirectoryLock(directory)
         except DirectoryInUse:
-            if time.monotonic() >= deadline or not (damage_advice(directory) or join_files.has_begun(directory)):
+            if time.monotonic() >= deadline or not _cannot_start(directory):
                 raise
         time.sleep(LOCK_POLL_S)
+
+
+def _cannot_start(directory: Path) -> bool:
+    """Return whether the station awaits a repair. It may still be running after `backup` has marked it."""
+    try:
+        ControlConnection(directory).close()
+    except (ControlError, TooManyClients):
+        return damage_advice(directory) is not None or join_files.has_begun(directory)
+    return False
 
 
 def choose_sponsors(
@@ -86,7 +96,10 @@ def choose_sponsors(
         progress(f"{obstacles}; continuing because of --force")
         return roll.sponsors
     if roll.sponsors:
-        override = f"To accept that loss, for example because another store is damaged too, run: {recover} --force"
+        override = (
+            "Even with --force, the repair finishes only once each missing station has returned, been repaired or been "
+            f"declared lost. To accept that loss, for example if another store is damaged too, run: {recover} --force"
+        )
         override += "" if token is None else " --token TOKEN"
     else:
         override = (

@@ -10,8 +10,9 @@ import shutil
 import stat
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -96,6 +97,7 @@ class Startup:
         self._report = report
         self._own = DirectoryState("empty", plan.station.id, plan.group, plan.peers, secrets.token_hex(8))
         self._announced: DirectoryState | None = None
+        self._damaged_stamp: list[int] | None = None
 
     def run(self) -> None:
         """Return when the directory holds the planned station, however long that takes.
@@ -176,12 +178,15 @@ class Startup:
 
     def _await_repair(self) -> str | None:
         """Return advice if the station has stopped as damaged. Its container stays up, so `recover` can run in it."""
-        return damage_advice(self._directory) if damage.is_marked(self._directory) and self._is_damaged else None
-
-    @cached_property
-    def _is_damaged(self) -> bool:
-        with DirectoryLock(self._directory):
-            return damage.find_damage(self._directory, self._read_own_station().info) is not None
+        directory = self._directory
+        if not damage.is_marked(directory):
+            return None
+        if (stamp := _store_stamp(directory)) != self._damaged_stamp:  # the check reads the whole store
+            with DirectoryLock(directory):
+                if damage.find_damage(directory, self._read_own_station().info) is None:
+                    return None
+            self._damaged_stamp = stamp
+        return damage_advice(directory)
 
     def _await_removal(self) -> str | None:
         """Return advice if the station is retired or lost. If it exited, its container would restart for ever."""
@@ -303,6 +308,17 @@ class Startup:
             text = text if count else f"{line}\n{text}"
         replace_file(file, text, stat.S_IMODE(file.stat().st_mode))
         _log.info("addresses_changed: %s", ", ".join(f"{key} {value}" for key, value in wanted.items()))
+
+
+def _store_stamp(directory: Path) -> list[int]:
+    """Return values that change when the store's files are replaced or written, but not when they are read."""
+    stamp = []
+    with suppress(OSError):
+        database = (directory / STORE_NAME).stat()
+        stamp += [database.st_ino, database.st_size, database.st_ctime_ns]
+        if (log := (directory / f"{STORE_NAME}-wal").stat()).st_size:
+            stamp += [log.st_ino, log.st_size, log.st_mtime_ns]
+    return stamp
 
 
 def has_ended(directory: Path, own: StationInfo) -> bool:

@@ -13,7 +13,7 @@ from roamcast.middleware.errors import Error, InvariantError
 from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreError, StoreFull, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.reserve import free_bytes
-from roamcast.mss_station.system.markers import repair_remedy
+from roamcast.mss_station.system.markers import quoted, repair_remedy, with_remedy
 
 T = TypeVar("T")
 E = TypeVar("E", bound=StoreError)
@@ -93,7 +93,7 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
 
 def needing_repair(kind: type[E], path: Path, diagnosis: str) -> E:
     """Return an error that calls for replacing the store at `path`. The remedy completes the text `diagnosis`."""
-    error = kind(f"{path}: {diagnosis} {repair_remedy(path.parent)}")
+    error = kind(with_remedy(f"{path}: {diagnosis}", path.parent))
     error.diagnosis = f"{path}: {diagnosis}"
     return error
 
@@ -128,7 +128,7 @@ def log_replaced(path: Path, is_saved: bool) -> StoreUnusable:
         )
     return StoreUnusable(
         f"{cause}. Its content could not be saved. Put the file back; if it is gone, the store lacks its latest "
-        f"changes: run mss-station recover {path.parent}"
+        f"changes: run mss-station recover {quoted(path.parent)}"
     )
 
 

@@ -24,11 +24,18 @@ def rollback_reason(path: Path) -> str | None:
 
 
 def damage_advice(path: Path) -> str | None:
-    """Return cause and remedy if the station's store is missing or has stopped it as damaged, and otherwise None."""
+    """Return cause and remedy if the station's store is missing or is marked as damaged, and otherwise None."""
     if (path / STATION_FILE).exists() and not (path / STORE_FILE).exists():
-        return f"{path / STORE_FILE}: there is no store. Put it back, or {repair_remedy(path)}"
+        return with_remedy(f"{path / STORE_FILE}: there is no store. Put it back, or", path)
     cause = _read(path / DAMAGE_MARKER)
-    return None if cause is None else f"{cause} {repair_remedy(path)}"
+    return None if cause is None else with_remedy(cause, path)
+
+
+def with_remedy(diagnosis: str, path: Path) -> str:
+    """Complete `diagnosis` with the remedy. Once a replacement has begun, its advice on the old store is obsolete."""
+    if (path / JOINING_FILE).exists():
+        diagnosis = f"{path / STORE_FILE} is damaged or missing, and its repair has begun;"
+    return f"{diagnosis} {repair_remedy(path)}"
 
 
 def repair_remedy(path: Path) -> str:
@@ -46,14 +53,19 @@ def repair_remedy(path: Path) -> str:
 
 def command_for(command: str, path: Path) -> str:
     """Return a command on the directory `path` that can be pasted into a shell with any working directory."""
-    return f"mss-station {command} {shlex.quote(str(path.absolute()))}"
+    return f"mss-station {command} {quoted(path.absolute())}"
+
+
+def quoted(path: Path) -> str:
+    """Return `path` as one word of a suggested shell command."""
+    return shlex.quote(str(path))
 
 
 def how_to_start(path: Path) -> str:
     """Return the advice for a stopped station: the command that starts it, or the reason why that would fail."""
     if (reason := rollback_reason(path)) is not None:
         return f"it is marked as rolled back: {reason}"
-    return damage_advice(path) or f"start it with: mss-station run {path}"
+    return damage_advice(path) or f"start it with: mss-station run {quoted(path)}"
 
 
 def _read(file: Path) -> str | None:

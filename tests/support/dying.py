@@ -48,3 +48,16 @@ def run_until_step(name: str, count: int, arguments: list[str]) -> int:
 
     sys.addaudithook(watch)
     return main(arguments)
+
+
+def interrupt_at(event: str, name: str, arguments: list[str]) -> int:
+    """Run a command, and send it SIGINT at the first audit event `event` whose arguments contain `name`."""
+    pending = [signal.SIGINT]
+
+    def watch(found: str, values: tuple[Any, ...]) -> None:
+        if pending and found == event and name in str(values):
+            signal.raise_signal(pending.pop())
+
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    sys.addaudithook(watch)
+    return main(arguments)

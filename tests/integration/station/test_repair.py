@@ -24,11 +24,14 @@ from roamcast.mh_agent import Discontinuity, Message
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.stored import read_group
-from roamcast.mss_station.setup import recovery
+from roamcast.mss_station.setup import recovery, repair
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing.local_station import fork_command
 from roamcast.transport.segment import read_segment
-from tests.support.dying import run_until_step
+from roamcast.transport.segment.format import key_id
+from roamcast.transport.segment.keys import publics, read_keys
+from tests.support.damaged_backups import write_damaged_backup
+from tests.support.dying import interrupt_at, run_until_step
 from tests.support.waiting import until
 from tests.unit.mss_station.store.tampering import edit
 
@@ -238,7 +241,7 @@ def test_mail_is_reported_and_the_logs_tail_is_uploaded(cluster, tmp_path, kind)
     one.start()
 
     text = station_command("recover", other.directory)
-    assert "Unread station mail from s1 is lost: 1 message" in text
+    assert "Unread station mail from s1 is lost: 1 message, number 1." in text
     assert "Station mail to s1 may be lost: 1 message" in text
     assert recover(other)["lost_mail"] == {"unread": {"s1": [1]}, "unconfirmed": {"s1": [1]}}
     rows = json.loads(station_command("logs", "upload", other.directory, tmp_path / "logs", "--json"))
@@ -253,6 +256,9 @@ def refusal(station, monkeypatch, wanted):
     with monkeypatch.context() as patch:
         patch.setattr(recovery, "REACH_S", 0.5)
         text = until(lambda: wanted in (text := failure("recover", station.directory)) and text, wanted)
+    marker = station.directory / "damaged"
+    if (station.directory / "station.db").exists():  # a missing store needs no marker
+        before.setdefault(marker, marker.read_bytes())
     assert files(station) == before
     return text
 
@@ -281,6 +287,7 @@ def test_two_damaged_stations_are_not_given_up_unasked(two_damaged, monkeypatch)
     write_peers(s2.directory, read_peers(s2.directory)[:1])  # so it must learn of s3 from s1
     for station, silent in ((s2, s3), (s3, s2)):
         text = refusal(station, monkeypatch, "To accept that loss")
+        assert "has returned, been repaired or been declared lost" in text
         assert f"{silent.id} at {silent.stations} has not answered" in text
         assert "could be lost" in text
         assert commands_in(text) == [["recover", str(station.directory), "--force"]]
@@ -449,15 +456,81 @@ def test_a_lone_station_stays_stopped_after_damage_in_a_message_and_is_restored(
     assert {row["state"] for row in rows if row.get("station") == "s1"} == {"copied"}
 
 
-def test_up_waits_for_the_repair_and_then_runs(cluster, tmp_path):
+def test_damage_that_a_backup_finds_stops_the_next_start(cluster, tmp_path, monkeypatch):
+    group = cluster(1)
+    (station,) = group.stations
+    group.agent("bob").close()
+    with group.agent("ada") as ada:
+        store(ada, "bob", b"a waiting message")
+    station.stop()
+    flip_all(b"a waiting message", station.directory / "station.db")
+    start(station)
+    failure("backup", station.directory, tmp_path / "backup")
+    assert station.admin.health().ready
+    monkeypatch.setattr(repair, "LOCK_WAIT_S", float("inf"))
+    assert "but only if it runs on" in failure("recover", station.directory)
+    station.stop()
+    assert "mss-station restore" in failure("status", station.directory)
+    assert "mss-station restore" in failed_start(station)
+    (station.directory / "damaged").unlink()
+    start(station)
+
+
+def test_every_log_is_uploaded_after_two_restores_of_one_backup(cluster, tmp_path):
+    group = cluster(1)
+    (station,) = group.stations
+    group.agent("bob").close()  # a log without events has no segment
+    station_command("backup", station.directory, tmp_path / "backup")
+    for kind in ("missing", "halved"):
+        damage(station, kind)
+        station_command("restore", tmp_path / "backup", station.directory)
+        start(station)
+    rows = json.loads(station_command("logs", "upload", station.directory, tmp_path / "logs", "--json", "--repair"))
+    assert {(row["station"], row["state"]) for row in rows if "station" in row} == {
+        ("s1", "copied"),
+        ("s1.2", "copied"),
+    }
+    (folder,) = tmp_path.glob("logs/demo/s1.2-*")
+    keys = {each.id: each.keys for each in read_keys((folder / "keys.json").read_bytes()).stations}
+    assert read_segment(min(folder.glob("*.rclog")).read_bytes()).header.key in map(key_id, publics(keys["s1.2"]))
+
+
+def test_a_restore_into_a_group_needs_only_the_configuration_of_the_backup(cluster, tmp_path):
     station = cluster(2).stations[1]
+    station.stop()
+    write_damaged_backup(station.directory, tmp_path / "backup")
+    result = json.loads(station_command("restore", tmp_path / "backup", station.directory, "--json"))
+    assert result == {"group": "demo", "station": "s2.2", "slot": 3, "alone": False}
+
+
+def test_an_interrupted_repair_advises_only_finishing_it(cluster):
+    station = cluster(2).stations[1]
+    damage(station, "missing")
+    for step in (("open", "peers.json"), ("os.mkdir", "store.old")):
+        assert spawn(station, "recover", program=partial(interrupt_at, *step)).wait(PATIENCE_S) == 3
+        last = station.output().splitlines()[-1]
+        assert commands_in(last) == [["recover", str(station.directory)]]
+        assert "token" not in last
+    for text in (failure("health", station.directory), failed_start(station)):
+        assert "its repair has begun; finish" in text
+    assert recover(station)["station"] == "s2.2"
+
+
+@pytest.mark.parametrize("is_put_back", [False, True])
+def test_up_waits_for_the_repair_and_then_runs(cluster, tmp_path, is_put_back):
+    station = cluster(2).stations[1]
+    station.stop()
+    intact = shutil.copy(station.directory / "station.db", tmp_path)
     damage(station)
     options = ["--id", "s2", "--group", "demo", "--hosts", station.hosts, "--stations", station.stations]
     options += ["--peers", "http://127.0.0.1:1", "--token-file", str(tmp_path / "unused")]  # a member asks no API
     assert spawn(station, "up", *options).wait(PATIENCE_S) == 3
     station.process = spawn(station, "up", *options)
     until(lambda: re.search("waiting: .*mss-station recover", station.output()), "`up` names the remedy")
-    recover(station)
+    if is_put_back:
+        shutil.copy(intact, station.directory)
+    else:
+        recover(station)
     until(lambda: station.admin.health().ready, "`up` runs the new station")
 
 
@@ -466,7 +539,7 @@ def test_a_supervisor_that_keeps_restarting_the_station_does_not_prevent_the_rep
     station = cluster(2).stations[1]
     damage(station)
     failed_start(station)
-    repair = spawn(station, "recover")
+    repairing = spawn(station, "recover")
 
     def supervise():
         if not station.running:
@@ -474,7 +547,7 @@ def test_a_supervisor_that_keeps_restarting_the_station_does_not_prevent_the_rep
         return station.serves()
 
     until(supervise, "the new station serves")
-    assert repair.wait(PATIENCE_S) == 0
+    assert repairing.wait(PATIENCE_S) == 0
 
 
 def repair_with_a_kill(station, kind, name, count):

@@ -288,7 +288,7 @@ def test_a_directory_may_have_any_name(tmp_path: Path, capsys: pytest.CaptureFix
     operator = Operator(tmp_path / "\udcff ?%#", capsys)
     assert operator.json("config list")[0]["key"] == "stations/s1"
     shown = str(operator.path).replace("\udcff", "\\udcff")
-    expected = f"no station runs on {shown}: stopped; start it with: mss-station run {shown}\n"
+    expected = f"no station runs on {shown}: stopped; start it with: mss-station run '{shown}'\n"
     assert operator.run("status")[:2] == (3, expected)
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
-from zipfile import ZipFile
 
 import pytest
 
-from examples.support.commands import CommandFailed, program, station_command
+from examples.support.commands import CommandFailed, program, run_command, station_command
 from roamcast.mss_station.config.known_peers import write_peers
 from roamcast.mss_station.errors import StoreDamaged, StoreForeign, StoreIdentity, StoreUnwritable, StoreVersion
 from roamcast.mss_station.setup import damage
@@ -18,7 +18,8 @@ from roamcast.mss_station.setup.recovery import Recovery, recover
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.files import read_station
-from roamcast.mss_station.system.markers import damage_advice
+from roamcast.mss_station.system.markers import damage_advice, how_to_start
+from tests.support.damaged_backups import add_damaged_row, write_damaged_backup
 from tests.unit.mss_station.store.tampering import edit
 
 
@@ -83,14 +84,29 @@ def test_damage_is_remembered_although_its_remedy_has_changed(tmp_path):
     assert damage_advice(home) == str(damaged(home / STORE_NAME, "a row"))
 
 
-def test_the_restore_of_a_damaged_backup_names_it_and_the_former_files(tmp_path):
-    home = create(tmp_path / "s1")
+def test_a_damaged_backup_is_refused_before_the_stations_files_move(tmp_path):
+    home = create(tmp_path / "the site")
     station_command("backup", home, tmp_path / "intact")
-    edit(home, "INSERT INTO log_tail VALUES (9, x'00', 0)")
-    with ZipFile(tmp_path / "intact") as intact, ZipFile(tmp_path / "bad", "w") as bad:  # as 0.5.0 would write it
-        for name in intact.namelist():
-            bad.writestr(name, (home / name).read_bytes() if name == STORE_NAME else intact.read(name))
-    with pytest.raises(CommandFailed, match=r"bad cannot be used.*replaced-"):
+    write_damaged_backup(home, tmp_path / "bad")
+    with pytest.raises(CommandFailed, match="bad is damaged; use another backup"):
         station_command("restore", tmp_path / "bad", home)
-    station_command("restore", tmp_path / "intact", home)
+    assert not list(home.glob("replaced-*"))
+    done = run_command("mss-station", "restore", tmp_path / "intact", home)
     assert read_station(home).info.id == "s1.2"
+    assert str(next(home.glob("replaced-*"))) in done.stderr
+    assert f"mss-station run '{home}'" in done.stdout
+    assert f"mss-station run '{home}'" in how_to_start(home)
+
+
+def test_a_refused_repair_remembers_the_damage(tmp_path):
+    home = create(tmp_path / "s1")
+    add_damaged_row(home)
+    with pytest.raises(CommandFailed, match="nothing was changed"):
+        station_command("recover", home)
+    assert "mss-station restore" in how_to_start(home)
+
+
+def test_no_suggested_command_has_an_unquoted_directory():
+    unquoted = re.compile(r'f".*mss-station [a-z -]+ \{(path|directory|file|options\.dir)\b')
+    sources = Path(damage.__file__).parents[1].rglob("*.py")
+    assert [file.name for file in sources if unquoted.search(file.read_text("utf-8"))] == []
