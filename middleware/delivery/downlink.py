@@ -301,14 +301,17 @@ class Downlink:
         size = 0
         limit = self._frame_bytes(session)
         for item in entries:
-            if part and size + item[1].size > limit and item[0] > part[-1][0]:
+            added = item[1].size
+            if size + added > limit and part and item[0] > part[-1][0]:
                 frames.append((part[-1][0], part))
+                if session is not None:
+                    session.served_bytes += size
                 part, size = [], 0
                 limit = self._frame_bytes(session)
             part.append(item)
-            size += item[1].size
-            if session is not None:
-                session.served_bytes += item[1].size
+            size += added
+        if session is not None:
+            session.served_bytes += size
         frames.append((end, part))
         return frames
 

@@ -76,7 +76,7 @@ class Duplicates:
 
     def covers(self, vector: Vector, row: Row | BacklogMessage) -> bool:
         """Return whether `vector` covers the message `row`, under its own id or an alias."""
-        if row.n <= entry(vector, row.slot):
+        if (slot := row.slot) < len(vector) and row.n <= vector[slot]:  # `entry` would add a call to every delivery
             return True
         if not self._aliases or row.kind is Kind.REFUSED or row.kind in STATION_KINDS:
             return False

@@ -12,8 +12,10 @@ from roamcast.middleware.model.senders import SenderBytes
 from roamcast.middleware.model.writes import DropSnapshot, Write
 
 FIRST_PAGE = 4
-PAGE_MAX = 64
 """A reader that cannot tell how many entries it needs starts with small pages, because many need only the first."""
+FIRST_PAGE_MAX = 64
+PAGE_MAX = 128
+"""A reader that can tell gets larger pages after its first, which may already fill its window with large messages."""
 COUNTED_PER_TICK = 512
 """The most backlog entries that one tick adds to the senders' sums."""
 
@@ -205,9 +207,9 @@ class Queues:
         self, query: Callable[[int, int, int], Sequence[E]], audience: int, after: int, wanted: int
     ) -> Iterator[E]:
         queue = self.queues.get(audience) or self.families.get(audience)
-        guess = FIRST_PAGE
+        guess, largest = FIRST_PAGE, FIRST_PAGE_MAX
         while queue is not None and after < queue.last_position:
-            limit = min(wanted or guess, PAGE_MAX)
+            limit = min(wanted or guess, largest)
             page = query(audience, after, limit)
             yield from page
             if len(page) < limit:
@@ -215,6 +217,7 @@ class Queues:
             after = page[-1].position
             if wanted:
                 wanted -= limit
+                largest = PAGE_MAX
             else:
                 guess = 4 * limit
 

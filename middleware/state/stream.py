@@ -167,8 +167,9 @@ def _from_backlog(
     ahead = deque(change for change in changes if change.position <= boundary)
     current = dict(subs)
     previous = 0
-    for row in merge(*readers, key=attrgetter("position")):
-        position = row.position
+    is_covered = station.duplicates.covers
+    for row in readers[0] if len(readers) == 1 else merge(*readers, key=attrgetter("position")):
+        position, audience, slot, n, kind, _, _, _, payload, size, lean, expires = row
         if position > boundary:
             break
         if position == previous:  # it was read for a member and for its wildcard
@@ -179,13 +180,13 @@ def _from_backlog(
             applied(current, (change,))
             if change.position > after:
                 yield _change_entry(station, change)
-        if row.kind in SUBSCRIPTION_KINDS or station.duplicates.covers(base, row):
+        if kind in SUBSCRIPTION_KINDS or is_covered(base, row):
             continue
-        if row.lean:  # the request for its body needs the whole entry
+        if lean:  # the request for its body needs the whole entry
             yield position, station.queues.backlog.following(position - 1, 1)[0].row
-        elif row.audience <= EVERYBODY:
-            yield position, SpoolItem(row.slot, row.n, row.item, row.size, 0, (0, 0), row.expires)
-        elif (item := _on_subscription(row, row.audience, current)) is not None:
+        elif audience <= EVERYBODY:
+            yield position, SpoolItem(slot, n, payload, size, 0, (0, 0), expires)
+        elif (item := _on_subscription(row, audience, current)) is not None:
             yield position, item
 
 

@@ -141,6 +141,9 @@ class Dispatcher:
 
     def _encoded(self, holders: Sequence[tuple[int, Row | SpoolItem]]) -> list[tuple[int, bytes]]:
         """Return the entries of a frame for hosts, each with its payload in place of its holder."""
+        entries = [(position, holder.item) for position, holder in holders if holder.item is not None]
+        if len(entries) == len(holders):
+            return entries
         evicted = [(holder.slot, holder.n) for _, holder in holders if holder.item is None]
         if len(evicted) > 1:
             self._loaded.update(self._load_archived([message for message in evicted if message not in self._loaded]))
