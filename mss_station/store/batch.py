@@ -256,10 +256,14 @@ class Batch:
         if row.hlc > self._hlc:
             self._hlc = row.hlc
         if position is not None:
-            if n > counters[1]:
-                counters[1] = n
-            if position > self._last_position:
-                self._last_position = position
+            self._note_delivery(counters, n, position)
+
+    def _note_delivery(self, counters: list[int], n: int, position: int) -> None:
+        # Comparisons, because `max` takes several times as long, for every message.
+        if n > counters[1]:
+            counters[1] = n
+        if position > self._last_position:
+            self._last_position = position
 
     def _put_body(self, write: PutBody) -> None:
         key = message_key(*write.row.id)
@@ -270,16 +274,16 @@ class Batch:
             self._rows[key] = columns[:-3] + item_columns(write.item)
 
     def _place_row(self, write: PlaceRow) -> None:
-        key = message_key(write.slot, write.n)
+        slot, n, position = write.slot, write.n, write.position
+        key = slot << NUMBER_BITS | n
         columns = self._rows.get(key)
         if columns is None:
-            self._placed[key] = write.position
+            self._placed[key] = position
         else:
-            self._rows[key] = key, write.position, *columns[2:]
-        counters = self._stream(write.slot)
-        counters[1] = max(counters[1], write.n)
-        self._last_position = max(self._last_position, write.position)
-        self._hlc = max(self._hlc, write.hlc)
+            self._rows[key] = key, position, *columns[2:]
+        self._note_delivery(self._streams.get(slot) or self._stream(slot), n, position)
+        if write.hlc > self._hlc:
+            self._hlc = write.hlc
 
     def _drop_rows(self, write: DropRows) -> None:
         counters = self._stream(write.slot)

@@ -10,7 +10,7 @@ import struct
 import zlib
 from collections.abc import Sequence
 from functools import cache
-from itertools import chain
+from itertools import chain, starmap
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
@@ -57,11 +57,6 @@ def _vector_struct(length: int) -> struct.Struct:
     return struct.Struct(f"<{length}Q")
 
 
-@cache
-def _stamp_struct(length: int) -> struct.Struct:
-    return struct.Struct("<" + "IQ" * length)
-
-
 def vector_blob(vector: Vector) -> bytes:
     """Encode a vector with 8 bytes per slot."""
     return _vector_struct(len(vector)).pack(*vector)
@@ -74,7 +69,7 @@ def vector(blob: bytes) -> Vector:
 
 def stamp_blob(stamp: tuple[tuple[int, int], ...]) -> bytes:
     """Encode a vector timestamp with 12 bytes per (slot, value) pair."""
-    return _stamp_struct(len(stamp)).pack(*chain.from_iterable(stamp))
+    return b"".join(starmap(_STAMP_PAIR.pack, stamp)) if stamp else b""
 
 
 def stamp(blob: bytes) -> tuple[tuple[int, int], ...]:
