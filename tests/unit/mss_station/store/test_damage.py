@@ -189,8 +189,9 @@ def test_a_row_that_an_index_hides_is_noticed(directory, make_row, index, length
             search[index](0, 9)
         with pytest.raises(StoreDamaged):
             store.commit([DropHost(4)])
-    with Store.open(directory, IDENTITY) as store, pytest.raises(StoreDamaged):
-        store.commit([TrimBacklog(AUDIENCES[-1], length)])
+    if index != "backlog_by_family":  # a trim does not search that one, and newer SQLite repairs it when it deletes
+        with Store.open(directory, IDENTITY) as store, pytest.raises(StoreDamaged):
+            store.commit([TrimBacklog(AUDIENCES[-1], length)])
     assert len(query(directory, "SELECT item FROM backlog")) == length
 
 
