@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from roamcast.mss_station.errors import StoreError, StoreMissing
-from roamcast.mss_station.store import STORE_NAME, StationIdentity, read_lan, verify_store
+from roamcast.mss_station.store import STORE_NAME, StationIdentity, verify_store
 from roamcast.mss_station.store.failures import translate_errors
 from roamcast.mss_station.store.opening import examine
 from roamcast.mss_station.store.wal import examine_log
@@ -33,7 +33,6 @@ def find_damage(directory: Path, own: StationInfo) -> StoreError | None:
         check_owner(directory, own)
         translate_errors(path, lambda: examine_log(path))
         verify_store(directory)
-        read_lan(directory)
     except StoreError as error:
         if error.diagnosis is None:
             raise

@@ -34,12 +34,7 @@ from roamcast.mss_station.store.batch import Batch, StoreWrite
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.collection import RowCollector
 from roamcast.mss_station.store.compaction import compact
-from roamcast.mss_station.store.failures import (
-    Guard,
-    database_replaced,
-    log_replaced,
-    translate_errors,
-)
+from roamcast.mss_station.store.failures import Guard, database_replaced, log_replaced, translate_errors
 from roamcast.mss_station.store.loaded_hosts import LoadedHosts
 from roamcast.mss_station.store.loading import load_state
 from roamcast.mss_station.store.locks import Connection, OpenFiles

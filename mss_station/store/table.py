@@ -166,7 +166,7 @@ class Table:
         self.update(connection, known)
         self.insert(connection, new)
 
-    def delete(self, connection: Connection, clause: str, parameters: Iterable[Values] = ((),)) -> None:
+    def delete(self, connection: Connection, clause: str, parameters: Iterable[Values]) -> None:
         """Delete the rows that `clause` selects with each tuple of `parameters`."""
         deleted = 0
         for values in parameters:
