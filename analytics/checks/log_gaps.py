@@ -49,7 +49,7 @@ def find_gaps(findings: Sequence[Finding], loaded: LoadedFiles, roster: Roster, 
             repairs = [] if gap.restated_at else log.repairs(gap)
             gaps.rows.append(replace(gap, restated_at=max(each.wall for each in repairs)) if repairs else gap)
             gaps.repairs.extend(each for each in repairs if each not in gaps.repairs)
-            if gap.affects_day:
+            if gap.affects_day or log.leaves_whole_run_undecided(gap):
                 own = {"kind": gap.cause, "severity": UNDECIDED, "station": slot, "witness": gap.witness}
                 gaps.findings.extend(found or [own])
     return gaps
@@ -112,6 +112,15 @@ class _Log:
         if gap:
             yield replace(gap, since=min([gap.since, *(old.since for old in self.listed if _continues(gap, old))]))
 
+    def leaves_whole_run_undecided(self, gap: Doubt) -> bool:
+        """Return whether a run over all logs lacks the end of this lost station's log.
+
+        The checks do not take that for a gap of the day, which has no end and would excuse a send that vanishes weeks
+        later. A station without any segment has a finding of its own, unless it was lost before the logs begin.
+        """
+        is_whole_run = not self.options.until
+        return is_whole_run and gap.cause == LOG_LOST and bool(self.files) and self._ends_before(gap.until)
+
     def repairs(self, gap: Doubt) -> list[Restatement]:
         """Return the station's first restatement after a gap or, if it ended without one, that of each other."""
         later = [
@@ -133,7 +142,7 @@ class _Log:
         first = self._first_segment(findings)
         is_new = not listed and self.slot not in self.options.before.ended and declared >= self.begin
         is_of_day = is_new or declared >= self.options.since
-        ends_early = bool(self.options.until) and all(file.closed < declared for file in self.files)
+        ends_early = bool(self.options.until) and self._ends_before(declared)
         affects_day = is_of_day and (bool(findings) or ends_early)
         return Doubt(
             station=self.slot,
@@ -146,6 +155,9 @@ class _Log:
             is_awaited=affects_day and bool(findings),
             affects_day=affects_day,
         )
+
+    def _ends_before(self, time: int) -> bool:
+        return all(file.closed < time for file in self.files)
 
     def _hole(self, findings: Sequence[Finding]) -> Doubt:
         """Return one gap that spans all the segments which the findings name."""

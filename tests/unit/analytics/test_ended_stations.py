@@ -8,7 +8,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from tests.unit.analytics import audit_events, simulated
-from tests.unit.analytics.audit_world import NOON, story
+from tests.unit.analytics.audit_world import NOON, A, C, World, story
 from tests.unit.analytics.auditing import audit, run_night
 
 HEIR, LOST = 1, 0
@@ -40,6 +40,32 @@ def test_the_log_of_a_lost_station_is_missed_in_its_night_only() -> None:
     assert second.report.findings.num_rows == 0 or {row["severity"] for row in second.report.findings.to_pylist()} == {
         "info"
     }
+
+
+@pytest.mark.parametrize(
+    ("vanished", "verdict", "kinds"), [(0, "undecided", {"log_lost"}), (1, "violated", {"log_lost", "send_lost"})]
+)
+def test_one_run_misses_the_end_of_a_lost_log_which_excuses_no_later_loss(
+    vanished: int, verdict: str, kinds: set[str]
+) -> None:
+    """No log shows a host at station 2, or that it has begun another segment."""
+    world = World()
+    for host in (A, C):
+        world.enrol(host)
+        world.attach(host, 1)
+    world.send(A, to=C)
+    world.replicate()
+    world.log(1, "closed", 2, LOST, 0)
+    world.now += simulated.DAY
+    world.send(A, to=C)
+    world.number[A] += vanished
+    world.send(A, to=C)
+    world.ack(C)
+    segments = world.segments()
+    segments[-1].closed = world.logs[2][-1][0]
+    report = audit(segments)
+    assert report.verdict == verdict
+    assert set(report.findings.column("kind").to_pylist()) == kinds
 
 
 @pytest.mark.parametrize("there", [True, False])

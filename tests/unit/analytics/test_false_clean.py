@@ -201,7 +201,8 @@ def test_one_run_is_undecided_if_a_lost_station_has_taken_its_last_segment_with_
     segments = world.segments()
     assert audit(segments).verdict == CLEAN
     segments[-1].closed = world.logs[2][-1][0]
-    assert {row["host"] for row in of_severity(audit(segments), "undecided")} == {"ann", "bob"}
+    found = {(row["kind"], row["host"]) for row in of_severity(audit(segments), "undecided")}
+    assert found == {("log_lost", ""), ("evidence", "ann"), ("evidence", "bob")}
 
 
 def test_a_brief_session_does_not_renew_an_old_expiry() -> None:
