@@ -177,6 +177,13 @@ def test_what_is_under_way_and_what_an_end_excuses() -> None:
     assert {row["kind"] for row in findings_of(gone.rows)} == {"station_log_missing"}
 
 
+def test_a_retirement_excuses_no_lost_mail() -> None:
+    world = relay((2, 1))
+    for station in (2, 3):
+        world.log(station, "closed", 1, 2, 0)
+    assert [(row["kind"], row["severity"]) for row in findings_of(world.rows)] == [("mail_lost", "violation")]
+
+
 def test_a_log_that_is_not_whole_causes_no_violation() -> None:
     world = relay((2, 1))
     segments = simulated_mails.segments(world.rows, 1)
