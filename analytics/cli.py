@@ -202,7 +202,7 @@ def _audit(options: argparse.Namespace) -> int:
         metrics=options.metrics,
         tables=options.tables,
     )
-    output = open_output(options.out)
+    output = open_output(options.out, _warn)
     if options.engine == "local":  # whether Hadoop serves the logs is known only once Spark has started
         Location(options.logs).open()
     with closing(Progress()) as progress, output.locked(), _engine(options, progress) as engine:

@@ -20,7 +20,7 @@ import pyarrow as pa
 from roamcast.analytics.engines.interface import Engine, EngineError, FileReader
 from roamcast.analytics.ingest.decoding import SCHEMA, Decoder, unreadable
 from roamcast.analytics.storage.locations import Location
-from roamcast.analytics.storage.remote import open_remote
+from roamcast.analytics.storage.remote import open_remote, read_start, store_errors
 from roamcast.transport.segment.keys import KEYS_NAME
 from roamcast.transport.url_secrets import redact_urls
 
@@ -89,8 +89,7 @@ class LogFolder:
             return
         for name in self._key_files:
             try:
-                with _open(self._root, name) as stream:
-                    yield name, stream.read(bytes_max)
+                yield name, _read_start(self._root, name, bytes_max)
             except FileNotFoundError:  # removed since the listing
                 continue
             except OSError as error:
@@ -137,6 +136,16 @@ def _open(root: str, name: str) -> BinaryIO:
     return open_remote(system, f"{path}/{name}", f"{root}/{name}", EngineError, cache_type="none")
 
 
+def _read_start(root: str, name: str, bytes_max: int) -> bytes:
+    """Return the first bytes of a file that a station may replace at any time. Raises as `_open` does."""
+    if "://" not in root:
+        with _open(root, name) as stream:
+            return stream.read(bytes_max)
+    system, path = Location(root).open()
+    with store_errors(f"{root}/{name}", EngineError):
+        return read_start(system, f"{path}/{name}", bytes_max)
+
+
 def _local_files(root: str) -> dict[str, int]:
     """Return the size of each file in visible folders by relative path. Links are followed, to each folder once."""
     if not os.path.isdir(root):
@@ -168,6 +177,7 @@ def _remote_files(location: Location) -> dict[str, int]:
         system.invalidate_cache()
         paths = system.find(root, detail=True)
         exists = bool(paths) or system.isdir(root)
+        system.invalidate_cache()  # s3fs would refuse to open a file that has been replaced since
     except Exception as error:  # each file system has exceptions of its own
         raise EngineError(f"{redact_urls(location.url)}: cannot be listed ({error})") from None
     if not exists:

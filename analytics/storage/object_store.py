@@ -1,9 +1,12 @@
-"""An `Output` on an object store, which can neither rename a folder nor lock one.
+"""An `Output` on an object store, which cannot rename a folder.
 
 A folder is uploaded under a hidden prefix, followed by a manifest that commits it. Its objects are then copied into
 place, the tables side by side and the others in their order of creation, and the manifest is removed. While a manifest
 exists, the folder in place may be a mixture of two runs, so it is read from the prefix instead. The next run repeats
 the copy.
+
+A run confirms its `Lease` before it changes what readers see. It may be paused just after that, so a run that takes
+over also finishes or removes every upload, which leaves the paused run nothing to commit or to copy.
 """
 
 from __future__ import annotations
@@ -11,16 +14,17 @@ from __future__ import annotations
 import errno
 import json
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import groupby
 from posixpath import basename, dirname
 from typing import Any, BinaryIO, NamedTuple
 
 from roamcast.analytics.storage.interface import PART, Create, PublishError
+from roamcast.analytics.storage.lease import Lease, LeaseUnsupported
 from roamcast.analytics.storage.locations import Location
-from roamcast.analytics.storage.remote import is_file, open_remote, store_errors
+from roamcast.analytics.storage.remote import children, is_file, open_remote, store_errors
 from roamcast.transport.url_secrets import redact_urls
 
 MANIFEST = "manifest.json"
@@ -33,7 +37,7 @@ BLOCK_BYTES = 16 << 20
 """The size of the parts of an upload, each of which is held in memory."""
 
 ABANDONED_SECONDS = 86_400
-"""The age at which an uncommitted upload is removed. A younger one may belong to a run that is still writing."""
+"""The age at which an uncommitted upload is removed. A younger one may belong to a run without a lease."""
 
 
 class _Upload(NamedTuple):
@@ -86,16 +90,18 @@ class _Prefix:
 
 
 class ObjectStoreOutput:
-    """An `Output` on any fsspec file system. Two runs must not write the same folder at once.
+    """An `Output` on any fsspec file system. `warn` gets a message if the folder cannot be locked.
 
     Raises:
         UnsupportedLocation: No installed package serves the URL.
     """
 
-    def __init__(self, location: Location) -> None:
+    def __init__(self, location: Location, warn: Callable[[str], None]) -> None:
         self._url = redact_urls(location.url).rstrip("/")
         self._location = location
         self._system, self._root = location.open()
+        self._warn = warn
+        self._lease: Lease | None = None
 
     def shown(self, path: str) -> str:
         """See `Output`."""
@@ -104,23 +110,28 @@ class ObjectStoreOutput:
     @contextmanager
     def locked(self) -> Iterator[None]:
         """See `Output`."""
-        try:
-            self._system.invalidate_cache()
-            self._system.pipe_file(f"{self._root}/{PROBE}", b"")
-            with suppress(FileNotFoundError):
-                self._system.rm_file(f"{self._root}/{PROBE}")
-            for part in self._parts():
-                self._recover(part)
-        except Exception as error:  # each file system has exceptions of its own
-            raise PublishError(f"{self._url}: reports cannot be written here ({error})") from None
-        yield
+        with ExitStack() as held:
+            with _write_errors(f"{self._url}: reports cannot be written here"):
+                self._system.pipe_file(f"{self._root}/{PROBE}", b"")
+                with suppress(FileNotFoundError):
+                    self._system.rm_file(f"{self._root}/{PROBE}")
+                try:
+                    held.enter_context(self._leased())
+                except LeaseUnsupported as reason:
+                    self._warn(
+                        f"{self._url}: cannot be locked ({reason}); run one audit at a time, "
+                        "or upgrade the store or its fsspec package"
+                    )
+                for part in self._parts():
+                    self._recover(part)
+            yield
 
     def folders_with(self, name: str) -> list[str]:
         """See `Output`."""
         with store_errors(self._url, PublishError):
             uploads = self._unfinished()
-            children = self._children(self._root)
-            in_place = (folder for folder in children if not folder.startswith(".") and folder not in uploads)
+            names = children(self._system, self._root)
+            in_place = (folder for folder in names if not folder.startswith(".") and folder not in uploads)
             found = [folder for folder in in_place if is_file(self._system, f"{self._root}/{folder}/{name}")]
         found += (folder for folder, upload in uploads.items() if "/" not in folder and name in upload.files)
         return sorted(found)
@@ -128,8 +139,7 @@ class ObjectStoreOutput:
     def names_in(self, folder: str) -> list[str]:
         """See `Output`."""
         with store_errors(self._url, PublishError):
-            self._system.invalidate_cache()
-            return [name for name in self._children(f"{self._root}/{folder}") if not name.startswith(".")]
+            return [name for name in children(self._system, f"{self._root}/{folder}") if not name.startswith(".")]
 
     def files_in(self, folder: str) -> list[str]:
         """See `Output`."""
@@ -162,6 +172,7 @@ class ObjectStoreOutput:
         upload = _Upload(part, folder, [])
         try:
             yield _Prefix(self._location, self._system, upload)
+            self._confirm_lease()
             if not self._is_complete(upload):
                 raise OSError("its uploaded files were removed, perhaps by another audit")
             manifest = json.dumps({"folder": folder, "files": upload.files})
@@ -172,35 +183,38 @@ class ObjectStoreOutput:
             if not self._is_storage_error(error):
                 raise
             raise PublishError(f"{self.shown(folder)}: could not be written ({error}); nothing was changed") from None
-        try:
+        with _write_errors(f"{self.shown(folder)}: was uploaded but not put in place", "; the next run does that"):
+            self._confirm_lease()
             self._finish(upload)
-        except Exception as error:
-            raise PublishError(
-                f"{self.shown(folder)}: was uploaded but not put in place ({error}); the next run does that"
-            ) from None
 
     def put(self, name: str, content: bytes) -> None:
         """See `Output`."""
-        try:
+        with _write_errors(f"{self.shown(name)}: could not be written"):
+            self._confirm_lease()
             self._system.pipe_file(f"{self._root}/{name}", content)
-        except Exception as error:
-            raise PublishError(f"{self.shown(name)}: could not be written ({error})") from None
+
+    @contextmanager
+    def _leased(self) -> Iterator[None]:
+        lease = Lease(self._system, self._root, self._url)
+        with lease.held():
+            self._lease = lease
+            try:
+                yield
+            finally:
+                self._lease = None
+
+    def _confirm_lease(self) -> None:
+        if self._lease:
+            self._lease.confirm()
 
     @staticmethod
     def _is_storage_error(error: BaseException) -> bool:
         """Return whether an error comes from the file system. The S3 client's network errors are no `OSError`."""
         return isinstance(error, OSError) or "boto" in type(error).__module__
 
-    def _children(self, folder: str) -> list[str]:
-        try:
-            return sorted(path.rstrip("/").rpartition("/")[2] for path in self._system.ls(folder, detail=False))
-        except FileNotFoundError:
-            return []
-
     def _parts(self) -> list[str]:
         """Return the prefixes of all uploads."""
-        self._system.invalidate_cache()
-        names = self._children(self._root)
+        names = children(self._system, self._root)
         return [f"{self._root}/{name}" for name in names if name.startswith(".") and name.endswith(PART)]
 
     def _committed(self, part: str) -> _Upload | None:
@@ -221,9 +235,10 @@ class ObjectStoreOutput:
         return {upload.folder: upload for upload in map(self._committed, self._parts()) if upload is not None}
 
     def _recover(self, part: str) -> None:
+        self._confirm_lease()
         if upload := self._committed(part):
             self._finish(upload)
-        elif _is_abandoned(part):
+        elif _is_abandoned(part) or (self._lease and self._lease.has_taken_over):
             self._remove(part)
 
     def _finish(self, upload: _Upload) -> None:
@@ -235,14 +250,13 @@ class ObjectStoreOutput:
             for _, names in groupby(upload.files, lambda name: name.endswith(".parquet") or name):
                 _copy_all(self._system, [(f"{upload.part}/{name}", f"{target}/{name}") for name in names])
         except FileNotFoundError:
+            self._confirm_lease()
             self._system.invalidate_cache()
             if is_file(self._system, f"{upload.part}/{MANIFEST}"):
                 raise
             return  # a run that started meanwhile has put it in place
         self._system.invalidate_cache()
-        for path in set(self._system.find(target)) - paths:
-            with suppress(FileNotFoundError):
-                self._system.rm_file(path)
+        self._remove_published(set(self._system.find(target)) - paths)
         self._remove(upload.part)
 
     def _make_way(self, target: str, paths: set[str]) -> None:
@@ -250,12 +264,16 @@ class ObjectStoreOutput:
         self._system.invalidate_cache()
         folders = set(map(dirname, paths))
         stale = [path for path in self._system.find(target) if path in folders or dirname(path) in paths]
-        for path in stale:
-            with suppress(FileNotFoundError):
-                self._system.rm_file(path)
+        self._remove_published(stale)
         for folder in set(map(dirname, stale)) & paths:
             with suppress(OSError):  # most stores have no empty folders
                 self._system.rmdir(folder)
+
+    def _remove_published(self, paths: Iterable[str]) -> None:
+        for path in paths:
+            self._confirm_lease()
+            with suppress(FileNotFoundError):
+                self._system.rm_file(path)
 
     def _remove(self, part: str) -> None:
         """Remove a prefix. The manifest goes first, so that it never names a removed file."""
@@ -263,6 +281,17 @@ class ObjectStoreOutput:
             self._system.rm_file(f"{part}/{MANIFEST}")
         with suppress(FileNotFoundError):
             self._system.rm(part, recursive=True)
+
+
+@contextmanager
+def _write_errors(failure: str, remedy: str = "") -> Iterator[None]:
+    """Raise an error of the file system as a PublishError."""
+    try:
+        yield
+    except PublishError:
+        raise
+    except Exception as error:  # each file system has exceptions of its own
+        raise PublishError(f"{failure} ({error}){remedy}") from None
 
 
 def _created(system: Any, path: str) -> BinaryIO:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Callable
 from pathlib import Path
 
 from roamcast.analytics.storage.directory import DirectoryOutput
@@ -9,8 +11,12 @@ from roamcast.analytics.storage.interface import Output
 from roamcast.analytics.storage.locations import Location
 from roamcast.analytics.storage.object_store import ObjectStoreOutput
 
+_log = logging.getLogger(__name__)
 
-def open_output(url: str | Path) -> Output:
-    """Return the output at a path or URL, without accessing it. Raises UnsupportedLocation."""
+
+def open_output(url: str | Path, warn: Callable[[str], None] = _log.warning) -> Output:
+    """Return the output at a path or URL, without accessing it. `warn` gets warnings. Raises UnsupportedLocation."""
     location = Location(str(url))
-    return ObjectStoreOutput(location) if location.local_path is None else DirectoryOutput(Path(location.local_path))
+    if location.local_path is None:
+        return ObjectStoreOutput(location, warn)
+    return DirectoryOutput(Path(location.local_path))

@@ -33,6 +33,25 @@ def is_file(system: Any, path: str) -> bool:
         return False
 
 
+def children(system: Any, folder: str) -> list[str]:
+    """Return the names that a folder has now, sorted. A missing folder has none."""
+    system.invalidate_cache()
+    try:
+        return sorted(path.rstrip("/").rpartition("/")[2] for path in system.ls(folder, detail=False))
+    except FileNotFoundError:
+        return []
+
+
+def read_start(system: Any, path: str, bytes_max: int) -> bytes:
+    """Return the first bytes of a file. This takes one request, so a writer cannot disturb it."""
+    try:
+        return bytes(system.cat_file(path, start=0, end=bytes_max))
+    except Exception:
+        if system.size(path) == 0:  # stores refuse any range of an empty file
+            return b""
+        raise
+
+
 def open_remote(system: Any, path: str, url: str, failure: type[Exception], **options: Any) -> BinaryIO:
     """Open the file that messages call `url`. Opening and reading it raise as in `store_errors`."""
     with store_errors(url, failure):

@@ -1,14 +1,18 @@
-"""An S3-compatible server on loopback that can refuse chosen requests."""
+"""An S3-compatible server on loopback that can refuse or hold up chosen requests."""
 
 from __future__ import annotations
 
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from datetime import timedelta
 from typing import Any
 from urllib.parse import unquote
 
+from moto.core import DEFAULT_ACCOUNT_ID
+from moto.s3.models import s3_backends
 from moto.server import DomainDispatcherApplication, create_backend_app
 from werkzeug.serving import make_server
 
@@ -20,6 +24,9 @@ class S3Server:
         self._application = DomainDispatcherApplication(create_backend_app)
         self._refusal: tuple[str, int, str, list[str]] | None = None
         self._requests: list[str] = []
+        self._pauses: dict[str, Callable[[], object]] = {}
+        self.exclusive_creation = "honoured"
+        """Or "ignored", "refused", or "repeated" as by a client that has missed the first answer."""
         self._server = make_server("127.0.0.1", 0, self._serve, threaded=True)
         self.url = f"http://127.0.0.1:{self._server.port}"
         self._thread = threading.Thread(target=self._server.serve_forever, daemon=True)
@@ -43,15 +50,53 @@ class S3Server:
         finally:
             self._refusal = None
 
+    @contextmanager
+    def pausing(self, pattern: str, meanwhile: Callable[[], object]) -> Iterator[None]:
+        """Hold up the first request that matches a regular expression until `meanwhile` has run. One must match."""
+        calls = []
+        with ThreadPoolExecutor(1) as pool:
+
+            def pause() -> None:
+                calls.append(pool.submit(meanwhile))
+                calls[0].exception()
+
+            self._pauses[pattern] = pause
+            try:
+                yield
+            finally:
+                self._pauses.pop(pattern, None)
+        assert calls, f"no request has matched {pattern}"
+        calls[0].result()
+
+    def age(self, bucket: str, seconds: float) -> None:
+        """Make all objects of the bucket with this URL older."""
+        for key in s3_backends[DEFAULT_ACCOUNT_ID]["aws"].get_bucket(bucket.removeprefix("s3://")).keys.values():
+            key.last_modified -= timedelta(seconds=seconds)
+
     def _serve(self, environ: dict[str, Any], respond: Callable[..., Any]) -> Iterable[bytes]:
         query = unquote(environ["QUERY_STRING"])
         verb = "LIST" if "list-type" in query else "COPY" if "HTTP_X_AMZ_COPY_SOURCE" in environ else None
         request = f"{verb or environ['REQUEST_METHOD']} {environ['PATH_INFO']}?{query}"
         self._requests.append(request)
-        if self._refusal is None or not re.match(self._refusal[0], request):
-            return self._application(environ, respond)
-        _, status, code, refused = self._refusal
-        refused.append(request)
-        environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
-        respond(f"{status} {code}", [("Content-Type", "application/xml")])
-        return [f"<Error><Code>{code}</Code><Message>{code}</Message></Error>".encode()]
+        for pattern in list(self._pauses):
+            if re.match(pattern, request):
+                self._pauses.pop(pattern, lambda: None)()
+        if (refusal := self._refusal) and re.match(refusal[0], request):
+            _, status, code, refused = refusal
+            refused.append(request)
+            return _refuse(environ, respond, status, code)
+        match "HTTP_IF_NONE_MATCH" in environ and self.exclusive_creation:
+            case "ignored":
+                del environ["HTTP_IF_NONE_MATCH"]
+            case "refused":
+                return _refuse(environ, respond, 501, "NotImplemented")
+            case "repeated":
+                self._application(environ, lambda *_: None)
+                return _refuse(environ | {"CONTENT_LENGTH": 0}, respond, 412, "PreconditionFailed")
+        return self._application(environ, respond)
+
+
+def _refuse(environ: dict[str, Any], respond: Callable[..., Any], status: int, code: str) -> Iterable[bytes]:
+    environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+    respond(f"{status} {code}", [("Content-Type", "application/xml")])
+    return [f"<Error><Code>{code}</Code><Message>{code}</Message></Error>".encode()]

@@ -19,6 +19,7 @@ from botocore.exceptions import EndpointConnectionError
 from fsspec.implementations.memory import MemoryFileSystem
 
 from roamcast.analytics import cli
+from roamcast.analytics.ingest.folders import LogFolder
 from roamcast.analytics.nightly import carried
 from roamcast.analytics.storage import object_store
 from roamcast.analytics.storage.interface import PublishError
@@ -26,6 +27,7 @@ from roamcast.analytics.storage.outputs import open_output
 from roamcast.mss_station.cli import main as station
 from tests.compat.releases import RECORDED_AT, V0_1
 from tests.integration.analytics.buckets import FILES, audit, contents, s3, seen_by_readers, start_a_run, write_day
+from tests.integration.analytics.s3_server import S3Server
 from tests.unit.analytics.reports import DAY
 from tests.unit.analytics.signed_logs import folder, upload
 
@@ -121,6 +123,24 @@ def test_an_upload_creates_no_bucket(bucket: str, tmp_path: Path, capsys: pytest
     assert not s3().exists(f"{bucket}-typo")
 
 
+@pytest.mark.parametrize("content", [b"new", b"new and too long", b""])
+def test_a_station_may_replace_its_keys_while_they_are_read(s3_server: S3Server, bucket: str, content: bytes) -> None:
+    path = f"{bucket}/north/keys.json"
+    s3().pipe_file(path, b"old")
+    logs = LogFolder(None, bucket)
+    with s3_server.pausing(r"GET .*/keys\.json", lambda: s3().pipe_file(path, content)):
+        assert list(logs.key_files(8)) == [("north/keys.json", content[:8])]
+
+
+def test_a_station_may_repair_a_segment_after_the_listing(s3_server: S3Server, bucket: str, tmp_path: Path) -> None:
+    s3().put(f"{upload(tmp_path / 'logs')}/", f"{bucket}/logs/", recursive=True)
+    path = min(s3().glob(f"{bucket}/logs/**/*.rclog"))
+    intact = s3().cat_file(path)
+    s3().pipe_file(path, intact[:-1])
+    with s3_server.pausing(r"GET .*/keys\.json", lambda: s3().pipe_file(path, intact)):
+        assert audit(bucket, "all", "--out=local") == 0
+
+
 KILLED = """
 import os, sys
 from roamcast.analytics.storage.outputs import open_output
@@ -139,18 +159,18 @@ with output.locked(), output.replacing("day", "killed") as create:
 
 
 @pytest.mark.parametrize("moment", ["uploading", "copying"])
-def test_a_killed_run_leaves_the_last_report_and_state(
-    bucket: str, moment: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_killed_run_leaves_the_last_report_and_state(s3_server: S3Server, bucket: str, moment: str) -> None:
     old = dict.fromkeys(("tables/old", "state.json", "report.json"), b"old")
     s3().pipe({f"{bucket}/day/{name}": data for name, data in old.items()})
     assert subprocess.run([sys.executable, "-c", KILLED, bucket, moment]).returncode == 9
     assert contents(f"{bucket}/day").items() >= old.items()
     expected = old if moment == "uploading" else dict.fromkeys(("tables/new", "state.json", "report.json"), b"new")
     assert seen_by_readers(bucket, {*old, "tables/new"}) == expected
-    monkeypatch.setattr(object_store, "ABANDONED_SECONDS", 0)
-    with open_output(bucket).locked():
-        assert contents(bucket) == {f"day/{name}": data for name, data in expected.items()}
+    with pytest.raises(PublishError, match="in 120 s if it was killed"):
+        start_a_run(bucket)
+    s3_server.age(bucket, 120)
+    start_a_run(bucket)
+    assert contents(bucket) == {f"day/{name}": data for name, data in expected.items()}
 
 
 @pytest.fixture
@@ -253,6 +273,7 @@ def test_a_network_failure_is_reported_as_such(
         return Broken()
 
     monkeypatch.setattr(MemoryFileSystem, "_open", failing)
+    monkeypatch.delattr(MemoryFileSystem, "cat_file")  # the inherited method opens the file
     assert audit(memory, DAY) == 3
     assert "check the connection and try again" in capsys.readouterr().err
 

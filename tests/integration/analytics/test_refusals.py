@@ -23,6 +23,8 @@ ERRORS = {403: "ExpiredToken", 500: "InternalError", 503: "SlowDown"}
 READS = [
     r"PUT .*/\.writable",
     r"DELETE .*/\.writable",
+    r"PUT .*/\.lease\.\w+\.probe",
+    r"PUT .*/\.lease\.1\?",
     r"LIST .*prefix=audit/",
     r"LIST .*prefix=logs/",
     r"GET .*/keys\.json",
