@@ -35,21 +35,7 @@ JAVA_OPTIONS = (
 """With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes. It
 also interprets large methods, such as those that Spark generates for a column per station."""
 
-ROW_ACCESSORS = (
-    "sql.catalyst.expressions.UnsafeRow::*",
-    "sql.catalyst.expressions.codegen.UnsafeRowWriter::*",
-    "sql.execution.vectorized.OnHeapColumnVector::getLong",
-    "unsafe.bitset.BitSetMethods::*",
-    "unsafe.UnsafeAlignedOffset::*",
-    "unsafe.Platform::get*",
-    "unsafe.Platform::put*",
-)
-"""Methods that tasks call for every value. Java's quick compiler inlines them only if it is told to."""
-
-QUICK_COMPILER = (
-    "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:CompileCommand=quiet "
-    + " ".join(f"-XX:CompileCommand=inline,org.apache.spark.{methods}" for methods in ROW_ACCESSORS)
-)
+QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
 """For a short run, much of which goes into loading and compiling Spark's own classes."""
 
 OPTIMISING_COMPILER = (

@@ -84,6 +84,11 @@ def test_only_a_run_that_is_known_to_be_short_does_without_the_optimising_compil
     assert ("TieredStopAtLevel=1" in options) == is_quick
 
 
+@pytest.mark.parametrize("events", [0, None])
+def test_javas_bytecode_verifier_stays_on(events):
+    assert "verif" not in tuning.on_one_machine("", 2, 4_096, events)["spark.driver.defaultJavaOptions"].lower()
+
+
 @pytest.mark.parametrize(
     ("cores", "memory_mib", "heap", "collector"),
     [(1, 2_048, "1024m", "Serial"), (16, 65_536, "8192m", "Parallel"), (64, 8_192, "4096m", "Parallel")],
