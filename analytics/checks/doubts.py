@@ -13,7 +13,7 @@ from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import day_of
-from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, Doubt, awaited_stations
+from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, FORGOTTEN_HOST, Doubt, awaited_stations
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
 from roamcast.analytics.model.tables import UNDECIDED
@@ -119,11 +119,11 @@ def unchecked_hosts(doubts: Iterable[Doubt], roster: Roster) -> Iterator[Finding
     """Yield a finding for each host of which some part of the day cannot be checked."""
     clients = {client: number for number, client in enumerate(roster.clients)}
     of_day = [doubt for doubt in doubts if doubt.host and doubt.affects_day and doubt.cause not in _CHECKED_ELSEWHERE]
-    of_day.sort(key=lambda doubt: doubt.cause != BELOW_WINDOW)
+    of_day.sort(key=lambda doubt: (doubt.cause == FORGOTTEN_HOST, doubt.cause != BELOW_WINDOW))
     for doubt in {doubt.host: doubt for doubt in of_day}.values():
         client = clients[doubt.host, doubt.incarnation]
         yield {
-            "kind": BELOW_WINDOW if doubt.cause == BELOW_WINDOW else "evidence",
+            "kind": doubt.cause if doubt.cause in (BELOW_WINDOW, FORGOTTEN_HOST) else "evidence",
             "severity": UNDECIDED,
             "client": client,
             "host": roster.names[client],

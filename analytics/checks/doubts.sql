@@ -224,7 +224,7 @@ LEFT JOIN changed k ON k.client = c.client
 WHERE coalesce(k.topics, 0) < (SELECT count(*) FROM used)
 GROUP BY c.client
 
--- table host_doubts if any('doubts') or any('entries_missing_at_origin') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients')
+-- table host_doubts if any('doubts') or any('entries_missing_at_origin') or any('clients_ahead') or any('unknown_sessions') or any('uncarried_clients') or any('forgotten_clients')
 -- One row for each client and each reason to doubt that the logs show its whole history. The doubt lasts until
 -- `ends_at`, and makes this night undecided if it `affects_day`. `doubt` identifies the row of `doubts` from which it
 -- follows, if any. `witness` is its text in the report, and `deliveries` counts the deliveries that it leaves
@@ -277,6 +277,18 @@ FROM (
     SELECT client, station FROM {{ ref('logged_sessions') }}
     UNION SELECT client, NULL FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS NULL) s
 JOIN short_logs l ON coalesce(s.station = l.station, true)
+{% if any('forgotten_clients') %}
+UNION ALL
+-- The state no longer has what a forgotten host had sent and acknowledged, so a repetition would go unnoticed.
+SELECT client, NULL, 0, 'forgotten_host', 'a log shows it as active, but all stations had forgotten it', 0,
+    max(wall) >= {{ unaudited_from }}, 0, max(wall)
+FROM (
+    SELECT client, wall FROM {{ ref('logged_sessions') }}
+    UNION ALL SELECT client, wall FROM {{ ref('acks') }}
+    UNION ALL SELECT client, wall FROM {{ ref('entries') }} WHERE is_sent)
+SEMI JOIN {{ ref('forgotten_clients') }} USING (client)
+GROUP BY client
+{% endif %}
 
 -- query listed_host_doubts if any('host_doubts')
 -- One row for each client and each reason for doubt about it, sorted for the report. `oldest` is the start of the

@@ -14,7 +14,7 @@ from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
 from roamcast.analytics.derived.restatements import Restatements, adopt
-from roamcast.analytics.derived.roster import Roster, build_roster
+from roamcast.analytics.derived.roster import Roster, build_roster, recall_forgotten
 from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import LoadedFiles
@@ -40,6 +40,7 @@ def run_all_checks(
     workspace.enter(_period(workspace, options))
     begin_counting(workspace, options)
     roster = _repaired(workspace, loaded, build_roster(workspace, loaded, options), options)
+    recall_forgotten(workspace, roster, options)
     checks = [step for step in all_steps() if step.kind == "check"]
 
     about_logs, gaps = _check_logs(workspace, loaded, roster, options)

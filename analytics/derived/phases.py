@@ -80,6 +80,18 @@ class Settling(Phase):
 
 
 @dataclass(frozen=True)
+class Forgetting(Phase):
+    """The evidence by which a settled night finds the hosts that it can forget."""
+
+    recent_from: Mapping[int, int]
+    """The first segment of each station that the next night reads, or that of its last restatement if it is earlier."""
+    all_have_restated: bool
+    """Whether each running station has a restatement. One without it may still have any host."""
+    has_departures: bool
+    """Whether some host has left or was revoked."""
+
+
+@dataclass(frozen=True)
 class Timeline(Phase):
     """The subject of a timeline: the message (`slot`, `n`), or the `clients` of one host."""
 

@@ -35,6 +35,7 @@ SUCCESSION = _schema("slot", "station", "depth")
 """Each station with itself at depth 0, and with its successor, that one's successor and so on."""
 CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
 CARRIED_LAST_ACKS = _schema("client", "slot", "n", "epoch")
+FORGOTTEN_CLIENTS = _schema("client")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,9 @@ def build_roster(
     backlog = options.backlog or Backlog.empty()
     _offer(workspace, "carried_entries", backlog.entries)
     _offer(workspace, "carried_pending", backlog.pending)
-    slots = sorted({*backlog.slots, *(slot for row in workspace.fetch("logged_slots") for slot in row.values())})
+    logged_slots = (slot for row in workspace.fetch("logged_slots") for slot in row.values())
+    # No event may mention a station that is cut off and whose hosts are forgotten. The night must still wait for it.
+    slots = sorted({*options.floor, *backlog.slots, *logged_slots})
     host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
     journals = [file for file in loaded.segments if not file.is_station]
     restated = workspace.fetch("forgotten_incarnations") + (workspace.fetch("repaired_incarnations") if repairs else [])
@@ -94,6 +97,14 @@ def build_roster(
     workspace.put("carried_stamps", _stamp_rows(options), CARRIED_STAMPS)
     workspace.put("carried_last_acks", _last_ack_rows(roster, options), CARRIED_LAST_ACKS)
     return roster
+
+
+def recall_forgotten(workspace: Workspace, roster: Roster, options: Options) -> None:
+    """Create the relation `forgotten_clients`, and add the departures of their hosts to the events."""
+    rows = ({"client": number} for number, (host, _) in enumerate(roster.clients) if host in options.forgotten)
+    workspace.put("forgotten_clients", rows, FORGOTTEN_CLIENTS)
+    if workspace.any("forgotten_clients"):
+        workspace.extend({"member_events": "recalled_departures"})
 
 
 def _offer(workspace: Workspace, name: str, table: PackedTable) -> None:

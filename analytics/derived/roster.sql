@@ -44,3 +44,14 @@ WHERE turn = 1
 -- log.
 SELECT station, slot, heir, cut, wall, seg = 0 AS precedes_logs
 FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir
+
+-- table recalled_departures
+-- One row for each client of a forgotten host that a log mentions again, as a carried `member` event without a time.
+-- For example, the last segment of a lost station is found months later, with a session of bob. Without his departure,
+-- he would count as a member whom all stations omit. Which station the event names does not matter.
+SELECT -1 AS file, {{ slots[0] }} AS station, 0 AS seg, 0 AS off, 0 AS wall, c.host, c.incarnation, {{ LEFT }} AS what,
+    no_base.base
+FROM {{ ref('clients') }} c
+SEMI JOIN {{ ref('forgotten_clients') }} f ON f.client = c.client
+ANTI JOIN {{ ref('member_events') }} m ON m.host = c.host AND m.what = {{ LEFT }}
+CROSS JOIN (SELECT collect_list(CAST(NULL AS BIGINT)) AS base) no_base

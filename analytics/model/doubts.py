@@ -13,6 +13,7 @@ from roamcast.analytics.model.ids import NEVER
 
 LOG_LOST = "log_lost"
 BELOW_WINDOW = "below_window"
+FORGOTTEN_HOST = "forgotten_host"
 
 EARLIER = "earlier"
 """The severity of a row that a check selects, but that an earlier day's gap explains. It becomes no finding."""

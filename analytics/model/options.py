@@ -10,6 +10,7 @@ from roamcast.analytics.model.counted import CountedPositions
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
+from roamcast.analytics.model.forgotten import ForgottenHosts
 
 MARGIN = 600_000_000
 """The microseconds by which the stations' clocks may differ."""
@@ -100,6 +101,8 @@ class Options:
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that earlier nights have counted."""
     sizes: Sizes = field(default_factory=Sizes)
+    forgotten: ForgottenHosts = field(default_factory=ForgottenHosts)
+    """The hosts that all stations have forgotten, and of which only the numbers are carried."""
 
     @property
     def unaudited_from(self) -> int:

@@ -21,6 +21,7 @@ from roamcast.analytics.model.days import span
 from roamcast.analytics.model.discards import Discards
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.evidence import Segment
+from roamcast.analytics.model.forgotten import ForgottenHosts
 from roamcast.analytics.model.options import LastAck, LastSend, LogContext
 from roamcast.analytics.nightly import old_states, state_tables
 from roamcast.analytics.nightly.state_tables import Events, Row
@@ -35,6 +36,7 @@ STATE = "state.json"
 EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE = "state-events.parquet", "state-hosts.parquet", "state-doubts.parquet"
 BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
 COUNTED_FILE, DISCARDS_FILE = "state-counted.parquet", "state-discards.parquet"
+FORGOTTEN_FILE = "state-forgotten.parquet"
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
@@ -86,6 +88,8 @@ class CarriedState:
     """The positions up to which the night has counted. Unlike the cutoff, they also advance on a provisional day."""
     discards: Discards = field(default_factory=Discards)
     """The discarded messages that have been counted, also on a provisional day."""
+    forgotten: ForgottenHosts = field(default_factory=ForgottenHosts)
+    """The hosts that all stations have forgotten, and of which only the numbers are carried."""
 
     def before(self) -> LogContext:
         """Return the starting point of the completeness check."""
@@ -119,6 +123,8 @@ class CarriedState:
             tables[COUNTED_FILE] = self.counted.sessions
         if self.discards.counts:
             tables[DISCARDS_FILE] = state_tables.pack_discards(self.discards)
+        if self.forgotten.ranges:
+            tables[FORGOTTEN_FILE] = state_tables.pack_forgotten(self.forgotten)
         if self.backlog:
             tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.pending), strict=True))
         return tables
@@ -151,7 +157,7 @@ class CarriedState:
             raise ValueError("unknown state format")
         is_old = plain["schema"] == old_states.SCHEMA
         digests = plain.get("backlog", {}) if is_old else plain["tables"]
-        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, DISCARDS_FILE, *BACKLOG_FILES)
+        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, DISCARDS_FILE, FORGOTTEN_FILE, *BACKLOG_FILES)
         tables = {name: _table(read, name, digests[name]) for name in names if name in digests}
         discards_since = int(plain["discards_since"]) if "discards_since" in plain else span(plain["day"])[1]
         return cls(
@@ -170,6 +176,7 @@ class CarriedState:
             reported=frozenset(plain["reported"]),
             backlog=Backlog(*(tables[name] for name in BACKLOG_FILES)) if tables.keys() & BACKLOG_FILES else None,
             discards=state_tables.unpack_discards(tables.get(DISCARDS_FILE), discards_since),
+            forgotten=state_tables.unpack_forgotten(tables.get(FORGOTTEN_FILE)),
             **(old_states.host_fields(plain) if is_old else _host_fields(plain, tables)),
         )
 

@@ -33,6 +33,7 @@ from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Options, Sizes
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import CarriedState, Log
+from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
 from roamcast.analytics.nightly.overtaking import backlog_order_findings
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
@@ -137,7 +138,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
     counted = counted_after(report.workspace, report.options, report.loaded.segments, is_settled=not state.provisional)
     report = _with_listed_names(report, source)
     discards = carried.discards.after({(row["host"], row["began"]): row["new"] for row in report.discards})
-    return Night(report, replace(state, counted=counted, discards=discards))
+    return Night(report, without_forgotten_hosts(replace(state, counted=counted, discards=discards), report))
 
 
 def _check_day(source: Source, day: str, carried: CarriedState, margin: int, grace: int) -> Report:
@@ -164,6 +165,7 @@ def _check_day(source: Source, day: str, carried: CarriedState, margin: int, gra
         ignored_later_subs=carried.ignored_later_subs,
         counted=carried.counted,
         discards=carried.discards,
+        forgotten=carried.forgotten,
         sizes=source.sizes,
     )
     return run_all_checks(workspace, loaded, options, source.key_findings)

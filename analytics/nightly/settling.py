@@ -74,6 +74,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
         backlog=_backlog(report),
         acknowledged=_acknowledged(report, carried),
         sessionless=frozenset(_sessionless(report)),
+        forgotten=carried.forgotten,
     )
 
 

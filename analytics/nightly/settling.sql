@@ -253,7 +253,7 @@ FROM {{ ref('kept_sessions') }} ANTI JOIN {{ ref('acks') }} USING (client, epoch
 ORDER BY client, epoch, station
 
 -- query carried_member
--- One row for each `member` event. All enrolments, expiries and departures are carried.
+-- One row for each `member` event. Enrolments, expiries and departures are carried until the host is forgotten.
 SELECT station, wall, client, what, base FROM {{ ref('members') }} ORDER BY client, station, wall, what
 
 -- query carried_closed if cuts
@@ -343,3 +343,33 @@ FROM {{ ref('arrivals') }} a JOIN {{ ref('mail_origins') }} o ON o.slot = a.slot
 JOIN {{ ref('inboxes') }} i ON i.station = a.station
 WHERE a.position = i.highest OR (a.post IS NULL AND a.n > o.highest AND NOT {{ among('a.slot', ended) }})
 ORDER BY a.station, a.position, a.log
+
+-- query forgettable_hosts if has_departures and restatements and all_have_restated
+-- One row for each host that has left or was revoked, and that nothing mentions any more (see forgetting.py). The
+-- segments from `recent_from` on have each station's last restatement, and all unsettled entries.
+--
+-- A message in a backlog keeps its sender and the owner of its topic, because its delivery is reported with their
+-- names. A journal keeps its host, because it would otherwise be taken for that of the next host with the same name.
+WITH mentioned AS (
+    SELECT host FROM {{ ref('clients') }} SEMI JOIN {{ ref('files') }} USING (client)
+    {% for event in ('order', 'session', 'ack', 'member', 'handoff', 'ended', 'subscribed', 'live', 'resumed',
+        'restated_host') if any(event ~ '_events') %}
+    UNION ALL
+    SELECT host FROM {{ ref(event ~ '_events') }} WHERE seg >= {{ lookup('station', recent_from, 1) }}
+    {% endfor %}
+    {% if any('next_backlog') %}
+    UNION ALL
+    SELECT host FROM {{ ref('clients') }} SEMI JOIN {{ ref('next_backlog') }} USING (client)
+    UNION ALL
+    SELECT if(v.is_sender, c.host, x.addressee % {{ FAMILIES_FROM }})
+    FROM {{ ref('known_entries') }} x SEMI JOIN {{ ref('next_backlog') }} b ON b.id = x.id
+    LEFT JOIN {{ ref('clients') }} c ON c.client = x.client
+    CROSS JOIN (VALUES (true), (false)) AS v (is_sender)
+    {% endif %})
+SELECT host
+FROM (
+    SELECT host, true AS is_mentioned FROM mentioned
+    UNION ALL
+    SELECT host, false FROM {{ ref('member_events') }} WHERE what = {{ LEFT }} AND host <> 0)
+GROUP BY host
+HAVING NOT bool_or(is_mentioned)

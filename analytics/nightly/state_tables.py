@@ -12,6 +12,7 @@ from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import PackedTable
 from roamcast.analytics.model.discards import COUNTS, Discards
 from roamcast.analytics.model.doubts import Doubt
+from roamcast.analytics.model.forgotten import ForgottenHosts
 from roamcast.analytics.model.options import LastAck, LastSend
 from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
 
@@ -35,6 +36,7 @@ _HOSTS = pa.schema(
         ("is_sessionless", pa.bool_()),
     ]
 )
+_RANGES = pa.schema([("first", pa.int64()), ("last", pa.int64())])
 _DOUBTS = pa.schema(
     (field.name, pa.uint64() if field.name == "incarnation" else _FIELD_TYPES[str(field.type)])
     for field in fields(Doubt)
@@ -120,6 +122,16 @@ def pack_discards(discards: Discards) -> PackedTable:
 def unpack_discards(table: PackedTable | None, since: int) -> Discards:
     """Reverse `pack_discards`."""
     return Discards.of(_rows(table), since)
+
+
+def pack_forgotten(forgotten: ForgottenHosts) -> PackedTable:
+    """Return one row per range of host numbers."""
+    return _packed(({"first": first, "last": last} for first, last in forgotten.ranges), _RANGES)
+
+
+def unpack_forgotten(table: PackedTable | None) -> ForgottenHosts:
+    """Reverse `pack_forgotten`."""
+    return ForgottenHosts(tuple((row["first"], row["last"]) for row in _rows(table)))
 
 
 def _packed(rows: Iterable[Mapping[str, Any]], schema: pa.Schema) -> PackedTable:

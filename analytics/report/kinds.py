@@ -226,6 +226,12 @@ KINDS: dict[str, Kind] = {
     "evidence": Kind(
         "Hosts that cannot be checked", "A station that may know more about the host has an incomplete log.", FETCH
     ),
+    "forgotten_host": Kind(
+        "A forgotten host is active",
+        "A host has sent or received after all stations had forgotten it. The audit no longer has its history.",
+        "If you have restored the group from a backup, erase the host again. Otherwise audit the logs with "
+        "`--date all`, which forgets no host.",
+    ),
     "journal_ahead": Kind(
         "Journal is ahead of the logs",
         "A host's journal has deliveries that the stations' logs do not reach.",
