@@ -45,6 +45,18 @@ READING = {
     "spark.sql.files.openCostInBytes": str(128 << 10),
     "spark.sql.execution.arrow.maxRecordsPerBatch": "1",
 }
+DIALECT = {
+    "spark.sql.ansi.enforceReservedKeywords": "false",
+    "spark.sql.crossJoin.enabled": "true",
+    "spark.sql.groupByAliases": "true",
+    "spark.sql.groupByOrdinal": "true",
+    "spark.sql.lateralColumnAlias.enableImplicitResolution": "true",
+    "spark.sql.orderByOrdinal": "true",
+    "spark.sql.parser.escapedStringLiterals": "false",
+    "spark.sql.parser.quotedRegexColumnNames": "false",
+}
+"""Spark's defaults for the meaning of SQL text, which the owner of a session may have changed."""
+
 NO_FILE_SYSTEM = ("No FileSystem for scheme", "ClassNotFoundException", "UnsupportedFileSystemException")
 
 _DDL = {pa.int32(): "int", pa.int64(): "long", pa.bool_(): "boolean", pa.string(): "string"}
@@ -97,7 +109,7 @@ class SparkEngine:
             for close in (self._settings.restore, self._drop_all, self._jobs.close):
                 resources.callback(close)
             self._settings.suggest(tuning.EVERYWHERE)
-            self._settings.override({tuning.CONSTRAINTS: "false"})
+            self._settings.override(DIALECT | {tuning.CONSTRAINTS: "false"})
             self._resources = resources.pop_all()
 
     @classmethod

@@ -1,4 +1,4 @@
-"""Changes to a session's settings. They only make the audit cheaper, so a platform may refuse any of them."""
+"""Changes to a session's settings. The audit also runs with Spark's defaults, so a platform may refuse any of them."""
 
 from __future__ import annotations
 

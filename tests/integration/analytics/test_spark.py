@@ -93,6 +93,11 @@ def test_the_function_uses_the_callers_session_and_leaves_it_as_it_was(
     monkeypatch.setattr(api, "today", lambda: date(2027, 1, 20))
     session = spark.session.newSession()
     session.conf.set(CONSTRAINTS, "true")  # as by default
+    session.conf.set("spark.sql.ansi.enabled", "true")
+    for name in ("ansi.enforceReservedKeywords", "parser.escapedStringLiterals", "parser.quotedRegexColumnNames"):
+        session.conf.set(f"spark.sql.{name}", "true")
+    for name in ("crossJoin.enabled", "groupByAliases", "groupByOrdinal", "orderByOrdinal"):
+        session.conf.set(f"spark.sql.{name}", "false")
     session.range(3).createOrReplaceTempView("orders")
     settings = session.sql("SET").collect()
     upload(tmp_path / "logs")
