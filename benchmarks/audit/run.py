@@ -25,15 +25,15 @@ from benchmarks.rig.plan import Plan
 from roamcast.analytics import cli
 from tests.support import spark_event_log, synthetic_logs
 from tests.support.cpu import watch
-from tests.support.release import RELEASE_0_3, RELEASE_0_4, ROOT, export
+from tests.support.release import RELEASE_0_3, RELEASE_0_5, ROOT, export
 from tests.support.synthetic_logs import Shape
 
 SPARK = "spark"
 LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
 RELEASED = "spark, 0.3.0"
-PREVIOUS = {SPARK: "spark, 0.4.0", LOCAL: "local, 0.4.0"}
-"""The names of the runs of release 0.4.0, by engine."""
+PREVIOUS = {SPARK: "spark, 0.5.0", LOCAL: "local, 0.5.0"}
+"""The names of the runs of release 0.5.0, by engine."""
 
 HEAP = "--driver-memory=1g"
 MASTER = "local[2,4]"
@@ -100,7 +100,7 @@ def audit(
 
 
 def compare(logs: Path, engine: str, day: str, rows: bool, previous: Path, rounds: int) -> Json:
-    """Audit a day with the current code and with release 0.4.0 in turn, and return each one's median run by CPU time.
+    """Audit a day with the current code and with release 0.5.0 in turn, and return each one's median run by CPU time.
 
     Every run starts from the same output directory, and leaves it as it was.
     """
@@ -187,7 +187,7 @@ def _released_code(commit: str, workdir: Path) -> Path:
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     """Measure every case, or one night with `order_events`. Spark runs only those that show its own costs."""
     logs = workdir / "logs"
-    released, previous = (ROOT if order_events else _released_code(c, workdir) for c in (RELEASE_0_3, RELEASE_0_4))
+    released, previous = (ROOT if order_events else _released_code(c, workdir) for c in (RELEASE_0_3, RELEASE_0_5))
     cases: Json = {}
 
     def run(name: str, shape: Shape, day: str = synthetic_logs.FIRST_DAY) -> None:

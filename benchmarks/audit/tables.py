@@ -43,9 +43,7 @@ def limits(results: Json) -> Iterator[Limit]:
     yield Limit(f"{LARGE_NIGHT}: CPU against release 0.3.0, ratio", large["cpu_s"] / released["cpu_s"], 0.7)
     for name, engine in product((SMALL_NIGHT, LARGE_NIGHT), ENGINES):
         ratio = cases[name][engine]["cpu_s"] / cases[name][PREVIOUS[engine]]["cpu_s"]
-        # Release 0.4.0 makes small queries cheaper through methods of Spark that are not public.
-        most = 1.25 if (name, engine) == (SMALL_NIGHT, SPARK) else 1.1
-        yield Limit(f"{name}: CPU on {engine} against release 0.4.0, ratio", ratio, most)
+        yield Limit(f"{name}: CPU on {engine} against release 0.5.0, ratio", ratio, 1.1)
     for process, most_mib in (("driver", 100), ("worker", 200)):
         added = with_rows[f"{process}_mib"] - large[f"{process}_mib"]
         yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most_mib)
@@ -107,7 +105,7 @@ def report(results: Json) -> str:
         notes.append(f"Spark audited {rate:,.0f} order events per core-hour.")
         notes.append(f"No task ran for {none:.0%} of the time, one for {one:.0%}, and several for {several:.0%}.")
     else:
-        notes.append("On the local engine, the current code and release 0.4.0 take turns, and the median run counts.")
+        notes.append("On the local engine, the current code and release 0.5.0 take turns, and the median run counts.")
         notes.append(f"A million rows of deliveries add {rows_cpu_s(results, LOCAL):.1f} s on the local engine.")
     checked = [
         [limit.name, f"{limit.value:.2f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]

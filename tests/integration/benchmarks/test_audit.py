@@ -8,7 +8,7 @@ from benchmarks.audit import run as audit
 from benchmarks.audit import tables as audit_tables
 from benchmarks.rig.child import ChildFailed
 from tests.support import spark_event_log, synthetic_logs
-from tests.support.release import RELEASE_0_4, ROOT, export
+from tests.support.release import RELEASE_0_5, ROOT, export
 
 pytestmark = pytest.mark.long
 
@@ -37,7 +37,7 @@ def test_nights_with_a_sleeper_are_clean_without_their_settled_segments(tmp_path
 
 
 def test_a_release_continues_from_its_own_state_and_every_run_from_the_same_output(tmp_path):
-    logs, previous = tmp_path / "logs", export(RELEASE_0_4, tmp_path / "previous")
+    logs, previous = tmp_path / "logs", export(RELEASE_0_5, tmp_path / "previous")
     days = audit.uploads(audit.SMALL_NIGHTS, logs)
     first = next(days)
     for code in (ROOT, previous):
@@ -74,7 +74,7 @@ def test_a_night_that_costs_much_more_than_in_the_previous_release_fails_the_run
     results["audit"][name][audit.PREVIOUS[engine]] = results["audit"][name][engine] | {"cpu_s": 7}
     assert not audit_tables.passed(results)
     [marked] = [line for line in audit_tables.report(results).splitlines() if "EXCEEDED" in line]
-    assert f"{name}: CPU on {engine} against release 0.4.0" in marked
+    assert f"{name}: CPU on {engine} against release 0.5.0" in marked
 
 
 def test_an_exceeded_limit_fails_the_run_and_is_marked():
