@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -162,6 +163,8 @@ class Running:
             self.station.run()
         except BaseException as error:
             self.error = error
+            # Without this line, a test that waits for the station would fail without showing the cause.
+            logging.getLogger(__name__).exception("the station of %s has ended", self.path)
         finally:
             self.station.close()
 
