@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import Final
 
 import zmq
 
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.peer_link.core import PROBE, RETRY_MAX
 from roamcast.middleware.peer_link.effects import Member, Seen
 from roamcast.mss_station.net.peers import Feed, PeerPort
 from roamcast.mss_station.system.files import StationInfo
@@ -24,7 +25,14 @@ from roamcast.transport.sockets.station import connect_live, connect_peer
 REFUSED: Final = (UNKNOWN_KEY, WRONG_KEY, NOT_NOW)
 PAUSE: Final = 2 * SECOND
 """The delay before redialling a peer that refused the handshake. libzmq does not reconnect in that case."""
+SILENCE_MAX: Final = RETRY_MAX + PROBE
+"""The time after which a connection that shows no activity is replaced.
+
+libzmq does not reconnect after a protocol error, and keeps a connection on which nothing is answered. Probes notice
+neither before the peer is linked. The time exceeds a CURVE handshake's timeout and the interval between two refusals.
+"""
 RESOLVING: Final = "waiting for the name lookup"
+NO_ANSWER: Final = "no answer: the connection stayed silent, and was replaced"
 
 PeerAddress = tuple[str | None, str]
 """A peer's numeric address (None if unknown) and its CURVE public key in Z85."""
@@ -57,6 +65,10 @@ class _Connection:
     monitor: LinkMonitor
     live: zmq.Socket[bytes]
     since: int
+    heard_at: int
+    """The time of the last connection event or reply on `dealer`."""
+    live_at: int
+    """The last time at which `live` accepted a frame, or at which `dealer` connected."""
 
 
 @dataclass(slots=True)
@@ -138,6 +150,23 @@ class Dialer:
             elif failure is not None:
                 del self._peers.failures[slot]
                 self._try_next_address(peer)
+            elif self._peers.links.is_linked(slot):
+                self._check_live(peer, peer.connection, now)
+            elif now - peer.connection.heard_at >= SILENCE_MAX:
+                self._peers.report(slot, NO_ANSWER)
+                self._disconnect(peer)
+                self._try_next_address(peer)
+
+    def _check_live(self, peer: _Peer, connection: _Connection, now: int) -> None:
+        """Replace a live connection that accepts nothing. Its handshake can be refused while the main one succeeds."""
+        if self._peers.live.has_written.pop(peer.slot, False):
+            connection.live_at = now
+        elif now - connection.live_at >= SILENCE_MAX:
+            with suppress(zmq.ZMQError):  # no descriptor is free; the next call tries again
+                live = self._sockets.connect_live(connection.address, peer.key)
+                connection.live.close(0)
+                connection.live, connection.live_at = live, now
+                self._peers.live.add(peer.slot, live)
 
     def redial_returned(self) -> None:
         """Redial the peers that have just connected to this station, instead of waiting for libzmq's backoff."""
@@ -218,15 +247,23 @@ class Dialer:
                 self._peers.report(slot, f"cannot connect to {address!r}: {zmq.strerror(error.errno or 0)}")
                 return
             on_error.pop_all()
-        clock = self._loop.clock
-        peer.connection = _Connection(address, dealer, monitor, live, clock.now())
+        now = self._loop.clock.now()
+        connection = peer.connection = _Connection(address, dealer, monitor, live, since=now, heard_at=now, live_at=now)
         if self._peers.reasons.get(slot) == RESOLVING:
             del self._peers.reasons[slot]
         self._peers.add(slot, dealer, monitor)
         self._peers.live.add(slot, live)
         self._peers.pubsub.add(slot, address, peer.key)
-        self._loop.add_reader(monitor.socket, lambda: self._peers.watch_dealer(slot, clock.now()))
-        self._loop.add_reader(dealer, lambda: self._peers.drain_dealer(slot, clock.now(), clock.wall(), self._feed))
+        self._loop.add_reader(monitor.socket, lambda: self._read_events(slot, connection))
+        self._loop.add_reader(dealer, lambda: self._read_replies(slot, connection))
+
+    def _read_events(self, slot: int, connection: _Connection) -> None:
+        now = connection.heard_at = connection.live_at = self._loop.clock.now()
+        self._peers.watch_dealer(slot, now)
+
+    def _read_replies(self, slot: int, connection: _Connection) -> None:
+        now = connection.heard_at = self._loop.clock.now()
+        self._peers.drain_dealer(slot, now, self._loop.clock.wall(), self._feed)
 
     def _disconnect(self, peer: _Peer, linger_ms: int = 0) -> None:
         closed = peer.connection

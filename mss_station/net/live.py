@@ -53,6 +53,8 @@ class LivePort:
         self.gaps: set[int] = set()
         """The peers whose queue has dropped messages since its last turn."""
         self.output: LiveOutput[int, bytes] = LiveOutput(self._write, partial(metrics.count, "live_unsent"))
+        self.has_written: dict[int, bool] = {}
+        """The peers whose connection has accepted a frame. The dialer removes them."""
         self.now = clock.now
         self.group_clock = GroupClock()
         self._links = links
@@ -89,6 +91,7 @@ class LivePort:
                 self._dealers[slot].send(data, NOBLOCK)
             except zmq.Again:
                 return False
+            self.has_written[slot] = True
         return True
 
     def receive_cast(self, slot: int, data: bytes) -> None:

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.peer_link.core import PROBE, PROBES_MAX, Links
+from roamcast.middleware.peer_link.core import PROBE, PROBES_MAX, RETRY_MAX, Links
 from roamcast.middleware.peer_link.effects import Identity, Member, SendLink
-from roamcast.mss_station.net.dialer import PAUSE, Dialer
+from roamcast.mss_station.net.dialer import PAUSE, SILENCE_MAX, Dialer
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.sockets.monitor import CLOSED, NO_HANDSHAKE, UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY
@@ -23,16 +23,16 @@ CREEK = StationInfo("creek", 5, "g", 105, "tcp://127.0.0.5:1", "tcp://127.0.0.5:
 
 
 class Loop:
-    """A fake event loop: a manual clock, and the list of polled sockets."""
+    """A fake event loop: a manual clock, and the readers of the polled sockets."""
 
     def __init__(self) -> None:
         self.time = 0
         self.woken = threading.Event()
-        self.watched: list[Any] = []
-        self.clock = SimpleNamespace(now=lambda: self.time)
+        self.watched: dict[Any, Callable[[], object]] = {}
+        self.clock = SimpleNamespace(now=lambda: self.time, wall=lambda: self.time)
 
     def add_reader(self, polled: Any, read: Callable[[], object]) -> None:
-        self.watched.append(polled)
+        self.watched[polled] = read
 
     def every_second(self, callback: Callable[[], object]) -> None:
         pass
@@ -44,7 +44,7 @@ class Loop:
         self.woken.set()
 
     def remove(self, polled: Any) -> None:
-        self.watched.remove(polled)
+        del self.watched[polled]
 
 
 class Wires:
@@ -84,6 +84,12 @@ class Wires:
         self.made[-1][3].events = [what]
         self.peers.watch_dealer(slot, self.loop.time)
 
+    def link_dale(self) -> None:
+        dale = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False)
+        (answer,) = dale.run_timers(0, 0)
+        assert isinstance(answer, SendLink)
+        self.peers.links.answered(4, answer.frame, 0, 0)
+
     def where(self) -> list[tuple[str, str]]:
         return [(endpoint, key) for endpoint, key, _, _ in self.made]
 
@@ -111,7 +117,7 @@ def test_peers_come_and_go(make_wires: Callable[..., Wires]) -> None:
     assert wires.closed() == [True, False] and len(wires.loop.watched) == 2
     assert [link["id"] for link in wires.peers.links.status(0)] == ["creek"]
     wires.dialer.close()
-    assert wires.closed() == [True, True] and wires.loop.watched == []
+    assert wires.closed() == [True, True] and wires.loop.watched == {}
 
 
 @pytest.mark.parametrize(
@@ -176,11 +182,7 @@ def test_a_linked_peer_that_stops_answering_is_redialled(make_wires: Callable[..
     wires = make_wires()
     wires.dialer.set_peers([DALE])
     wires.report(4, UP)
-    (text,) = Links(Identity("g", "dale", 4, 104, 1, 1), [Member(3, "hill", 1)], {}, lambda slot: 0, False).run_timers(
-        0, 0
-    )
-    assert isinstance(text, SendLink)
-    wires.peers.links.answered(4, text.frame, 0, 0)
+    wires.link_dale()
     for i in range(1, PROBES_MAX + 2):
         wires.dialer.retry()
         assert len(wires.made) == 1 and wires.peers.links.is_linked(4)
@@ -189,6 +191,36 @@ def test_a_linked_peer_that_stops_answering_is_redialled(make_wires: Callable[..
     assert wires.where() == [("tcp://127.0.0.4:2", "key-1")] * 2 and wires.closed() == [True, False]
     wires.dialer.retry()
     assert len(wires.made) == 2
+
+
+@pytest.mark.parametrize("activity", ["event", "reply"])
+def test_an_unlinked_connection_is_kept_while_it_is_active(make_wires: Callable[..., Wires], activity: str) -> None:
+    wires = make_wires()
+    wires.dialer.set_peers([DALE])
+    *_, dealer, monitor = wires.made[0]
+    for _ in range(3):
+        wires.loop.time += RETRY_MAX
+        wires.dialer.retry()
+        wires.loop.watched[dealer if activity == "reply" else monitor.socket]()
+    assert wires.closed() == [False]
+    wires.loop.time += SILENCE_MAX
+    wires.dialer.retry()
+    assert wires.closed() == [True, False]
+
+
+def test_a_live_connection_is_kept_while_it_accepts_frames(make_wires: Callable[..., Wires]) -> None:
+    wires = make_wires()
+    wires.dialer.set_peers([DALE])
+    wires.link_dale()
+    for _ in range(3):
+        wires.peers.live.broadcast(b"frame", PAUSE)
+        wires.loop.time += SILENCE_MAX
+        wires.dialer.retry()
+    assert len(wires.live) == 1
+    wires.loop.time += SILENCE_MAX
+    wires.dialer.retry()
+    assert [live.closed for *_, live in wires.live] == [True, False]
+    assert len(wires.made) == 1
 
 
 def test_a_refusing_peer_is_redialled_and_an_unreachable_one_is_left_to_libzmq(
