@@ -73,7 +73,7 @@ def build_roster(
     _offer(workspace, "carried_entries", backlog.entries)
     _offer(workspace, "carried_pending", backlog.pending)
     logged_slots = (slot for row in workspace.fetch("logged_slots") for slot in row.values())
-    # No event may mention a station that is cut off and whose hosts are forgotten. The night must still wait for it.
+    # A station that is down and whose hosts are forgotten may be in no event. The night must still wait for it.
     slots = sorted({*options.floor, *backlog.slots, *logged_slots})
     host_names = {row["host"]: row["name"] for row in workspace.fetch("logged_names")}
     journals = [file for file in loaded.segments if not file.is_station]

@@ -176,27 +176,29 @@ def test_a_lost_stations_late_segment_does_not_make_a_forgotten_host_a_member() 
     world.log(1, "closed", 2, 0, 0)
     world.known_at[C] = ()
     world.log(1, "member", C, 0, LEFT, [])
-    for _ in range(3):
+    for _ in range(4):
         world.next_day(stations=[1])
         world.send(A)
         world.ack(A)
-    segments = without(world.uploaded(), (2, 3), (2, 4), (2, 5))
+    segments = without(world.uploaded(), (2, 3), (2, 4), (2, 5), (2, 6))
     state = nights(without(segments, (2, 2)), [2, 3])[-1].state
     assert not has_cid(state)
-    [night] = nights(segments, [4], state)
-    assert "cid" in night.report.roster.names
-    assert found(night) == []
+    reading, following = nights(segments, [4, 5], state)
+    assert "cid" in reading.report.roster.names
+    assert found(reading) + found(following) == []
+    assert not has_cid(following.state)
 
 
-def test_a_night_waits_for_a_cut_off_station_whose_hosts_are_all_forgotten() -> None:
+def test_a_night_waits_for_a_stopped_station_whose_hosts_are_all_forgotten() -> None:
     world = ForgettingWorld()
     world.revoke(B)
     world.next_day()
-    world.next_day()
+    for _ in range(2):
+        world.next_day(stations=[1])
     _, unordered = world.send(A)
-    forgetting, cut_off = nights(world.uploaded(), [1, 2])
+    forgetting, _, waiting = nights(world.uploaded(), [1, 2, 3])
     assert B in forgetting.state.forgotten
-    assert cut_off.state.floor[1] == unordered
+    assert waiting.state.floor[1] == unordered
 
 
 def test_an_old_state_loses_the_hosts_that_were_forgotten_before_it(forgetful: CarriedState) -> None:
