@@ -7,9 +7,11 @@ import pytest
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report.summary import summary
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import NOON, A, C, World, story
-from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.auditing import audit, run_night, run_whole
+from tests.unit.analytics.reports import about
 
 HEIR, LOST = 1, 0
 
@@ -63,9 +65,11 @@ def test_one_run_misses_the_end_of_a_lost_log_which_excuses_no_later_loss(
     world.ack(C)
     segments = world.segments()
     segments[-1].closed = world.logs[2][-1][0]
-    report = audit(segments)
+    night = run_whole(segments)
+    report = night.report
     assert report.verdict == verdict
     assert set(report.findings.column("kind").to_pylist()) == kinds
+    assert [gap["affects_day"] for gap in summary(night, about("all"))["coverage"]["doubts"]] == [True]
 
 
 @pytest.mark.parametrize("there", [True, False])
