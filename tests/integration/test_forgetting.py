@@ -134,6 +134,7 @@ def test_every_night_is_clean_while_hosts_are_forgotten_and_their_names_reused(t
         key = group.admin.hosts.get("ada").public_key
         group.admin.hosts.erase("ada")
         for day in range(1, 67):
+            wait_replicated(group.stations)  # or a station would log a message a day after it was sent
             group.pass_days(1)
             stored(office.send("sleeper", "daily"))
             if day == 30:
