@@ -27,7 +27,7 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import DAY, WHOLE, day_of, span
-from roamcast.analytics.model.doubts import awaited_stations
+from roamcast.analytics.model.doubts import FORGOTTEN_HOST, awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Options, Sizes
@@ -228,7 +228,8 @@ def _about_state(report: Report, carried: CarriedState, day: str) -> Iterator[di
 def _repair_findings(report: Report, state_before: Callable[[str], CarriedState]) -> Iterator[dict[str, Any]]:
     """Yield a finding for each host that the previous state lacked, or of which it lacked a subscription.
 
-    The finding names the days to audit again. See `missing_from_state` in derived/restatements.sql.
+    The finding names the days to audit again, unless the host was forgotten, which those nights would only repeat. See
+    `missing_from_state` in derived/restatements.sql.
     """
     if not report.workspace.any("missing_from_state"):
         return
@@ -242,15 +243,16 @@ def _repair_findings(report: Report, state_before: Callable[[str], CarriedState]
     clients = {host: client for client, (host, _) in enumerate(report.roster.clients)}
     for host in sorted(oldest.keys() & clients.keys()):
         row, name = oldest[host], report.roster.names[clients[host]]
+        finding = {"severity": UNDECIDED, "client": clients[host], "host": name, "wall": report.options.since}
+        if host in report.options.forgotten:
+            witness = f"host {name}: the stations restate it as a member, but all of them had forgotten it"
+            yield finding | {"kind": FORGOTTEN_HOST, "witness": witness}
+            continue
         what = f"the subscription of host {name} to {topic_text(row['topic'])}" if row["topic"] else f"host {name}"
-        yield {
+        yield finding | {
             "kind": "state_repaired",
-            "severity": UNDECIDED,
-            "client": clients[host],
-            "host": name,
             "slot": row["slot"],
             "n": row["n"],
-            "wall": report.options.since,
             "witness": f"earlier nights have not checked {what}, which the stations restate; "
             f"audit these days again with --date {first_days[row['slot'], row['n']]}..{day}",
         }

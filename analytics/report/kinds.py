@@ -228,7 +228,7 @@ KINDS: dict[str, Kind] = {
     ),
     "forgotten_host": Kind(
         "A forgotten host is active",
-        "A host has sent or received after all stations had forgotten it. The audit no longer has its history.",
+        "A host has returned after all stations had forgotten it. The audit no longer has its history.",
         "If you have restored the group from a backup, erase the host again. Otherwise audit the logs with "
         "`--date all`, which forgets no host.",
     ),

@@ -169,6 +169,15 @@ def test_a_repetition_by_a_forgotten_host_is_not_clean(forgetful: CarriedState, 
     assert audit(world.uploaded()).verdict == "violated"
 
 
+def test_a_forgotten_host_that_the_stations_restate_is_not_blamed_on_earlier_nights(forgetful: CarriedState) -> None:
+    world = after_visit()
+    del world.known_at[C]
+    world.next_day()
+    [night] = nights(world.uploaded(), [2], forgetful)
+    assert found(night) == [("forgotten_host", "cid", (0, 0))]
+    assert night.report.verdict == "undecided"
+
+
 def test_a_lost_stations_late_segment_does_not_make_a_forgotten_host_a_member() -> None:
     world = ForgettingWorld((A, C))
     world.next_day()
