@@ -43,13 +43,12 @@ def children(system: Any, folder: str) -> list[str]:
 
 
 def read_start(system: Any, path: str, bytes_max: int) -> bytes:
-    """Return the first bytes of a file. This takes one request, so a writer cannot disturb it."""
+    """Return the first bytes of a file. On an object store this takes one request, which no writer can disturb."""
     try:
         return bytes(system.cat_file(path, start=0, end=bytes_max))
-    except Exception:
-        if system.size(path) == 0:  # stores refuse any range of an empty file
-            return b""
-        raise
+    except Exception:  # stores refuse any range of an empty file, and pyarrow's file systems one that begins at 0
+        with system.open(path, "rb", cache_type="none") as stream:
+            return bytes(stream.read(bytes_max))
 
 
 def open_remote(system: Any, path: str, url: str, failure: type[Exception], **options: Any) -> BinaryIO:

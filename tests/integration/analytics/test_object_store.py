@@ -16,7 +16,9 @@ import fsspec
 import pyarrow.parquet as pq
 import pytest
 from botocore.exceptions import EndpointConnectionError
+from fsspec.implementations.arrow import ArrowFSWrapper
 from fsspec.implementations.memory import MemoryFileSystem
+from pyarrow.fs import LocalFileSystem
 
 from roamcast.analytics import cli
 from roamcast.analytics.ingest.folders import LogFolder
@@ -139,6 +141,22 @@ def test_a_station_may_repair_a_segment_after_the_listing(s3_server: S3Server, b
     s3().pipe_file(path, intact[:-1])
     with s3_server.pausing(r"GET .*/keys\.json", lambda: s3().pipe_file(path, intact)):
         assert audit(bucket, "all", "--out=local") == 0
+
+
+class ArrowDisk(ArrowFSWrapper):
+    """The local disk behind the wrapper through which fsspec serves HDFS."""
+
+    def __init__(self) -> None:
+        super().__init__(LocalFileSystem())
+
+
+def test_a_file_system_of_pyarrow_serves_keys_and_locks(tmp_path: Path) -> None:
+    fsspec.register_implementation("arrowdisk", ArrowDisk)
+    url = f"arrowdisk://{tmp_path}"
+    (tmp_path / "keys.json").write_bytes(b"keys and more")
+    assert list(LogFolder(None, url).key_files(4)) == [("keys.json", b"keys")]
+    with open_output(url).locked(), pytest.raises(PublishError, match="another audit is running"):
+        start_a_run(url)
 
 
 KILLED = """
