@@ -67,8 +67,8 @@ class _Connection:
     since: int
     heard_at: int
     """The time of the last connection event or reply on `dealer`."""
-    live_at: int
-    """The last time at which `live` accepted a frame, or at which `dealer` connected."""
+    live_due: int | None = None
+    """The time by which `live` must have accepted its first frame; None until the peer is linked."""
 
 
 @dataclass(slots=True)
@@ -158,14 +158,18 @@ class Dialer:
                 self._try_next_address(peer)
 
     def _check_live(self, peer: _Peer, connection: _Connection, now: int) -> None:
-        """Replace a live connection that accepts nothing. Its handshake can be refused while the main one succeeds."""
-        if self._peers.live.has_written.pop(peer.slot, False):
-            connection.live_at = now
-        elif now - connection.live_at >= SILENCE_MAX:
+        """Replace a live connection whose handshake was refused, although that of the main one succeeded.
+
+        One that has accepted a frame is kept, because its queue can stay full for long on a slow link.
+        """
+        if connection.live_due is None:
+            connection.live_due = now + SILENCE_MAX
+            self._peers.live.has_written[peer.slot] = False
+        elif now >= connection.live_due and not self._peers.live.has_written[peer.slot]:
             with suppress(zmq.ZMQError):  # no descriptor is free; the next call tries again
                 live = self._sockets.connect_live(connection.address, peer.key)
                 connection.live.close(0)
-                connection.live, connection.live_at = live, now
+                connection.live, connection.live_due = live, None
                 self._peers.live.add(peer.slot, live)
 
     def redial_returned(self) -> None:
@@ -248,7 +252,7 @@ class Dialer:
                 return
             on_error.pop_all()
         now = self._loop.clock.now()
-        connection = peer.connection = _Connection(address, dealer, monitor, live, since=now, heard_at=now, live_at=now)
+        connection = peer.connection = _Connection(address, dealer, monitor, live, since=now, heard_at=now)
         if self._peers.reasons.get(slot) == RESOLVING:
             del self._peers.reasons[slot]
         self._peers.add(slot, dealer, monitor)
@@ -258,7 +262,8 @@ class Dialer:
         self._loop.add_reader(dealer, lambda: self._read_replies(slot, connection))
 
     def _read_events(self, slot: int, connection: _Connection) -> None:
-        now = connection.heard_at = connection.live_at = self._loop.clock.now()
+        now = connection.heard_at = self._loop.clock.now()
+        connection.live_due = None  # whatever broke the main connection has probably broken the live one too
         self._peers.watch_dealer(slot, now)
 
     def _read_replies(self, slot: int, connection: _Connection) -> None:

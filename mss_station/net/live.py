@@ -54,7 +54,7 @@ class LivePort:
         """The peers whose queue has dropped messages since its last turn."""
         self.output: LiveOutput[int, bytes] = LiveOutput(self._write, partial(metrics.count, "live_unsent"))
         self.has_written: dict[int, bool] = {}
-        """The peers whose connection has accepted a frame. The dialer removes them."""
+        """By slot: whether the connection has accepted a frame since the dialer last reset this."""
         self.now = clock.now
         self.group_clock = GroupClock()
         self._links = links

@@ -208,17 +208,27 @@ def test_an_unlinked_connection_is_kept_while_it_is_active(make_wires: Callable[
     assert wires.closed() == [True, False]
 
 
-def test_a_live_connection_is_kept_while_it_accepts_frames(make_wires: Callable[..., Wires]) -> None:
+def test_a_live_connection_must_accept_one_frame_after_each_new_link(make_wires: Callable[..., Wires]) -> None:
     wires = make_wires()
     wires.dialer.set_peers([DALE])
-    wires.link_dale()
-    for _ in range(3):
-        wires.peers.live.broadcast(b"frame", PAUSE)
+
+    def wait() -> None:
         wires.loop.time += SILENCE_MAX
         wires.dialer.retry()
+
+    wires.link_dale()
+    wait()
+    wires.peers.live.broadcast(b"frame", PAUSE)
+    wait()
+    wait()
     assert len(wires.live) == 1
-    wires.loop.time += SILENCE_MAX
-    wires.dialer.retry()
+
+    monitor = wires.made[0][3]
+    monitor.events = [CLOSED, UP]
+    wires.loop.watched[monitor.socket]()
+    wires.link_dale()
+    wait()
+    wait()
     assert [live.closed for *_, live in wires.live] == [True, False]
     assert len(wires.made) == 1
 
