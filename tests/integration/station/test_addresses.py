@@ -83,9 +83,11 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     until(lambda: s1.status()["rotation_waits_for"] is None, "the new keys are in use", 40)
     until(lambda: s2.status()["group"]["serving"], "s2 serves hosts")
     group.enrol("bob", at="s2")
-    until(lambda: link(s1)["linked"], "s1 is linked to s2 again", 40)
-    until(lambda: link(s2)["linked"], "s2 is linked to s1 again", 40)
-    until(lambda: group.knows("s1", "bob") and link(s1)["linked"] and link(s2)["linked"], "s1 knows bob", 40)
+    try:
+        until(lambda: group.knows("s1", "bob") and link(s1)["linked"] and link(s2)["linked"], "linked again", 40)
+    except AssertionError as error:
+        error.add_note(f"the link of s1: {link(s1)}\nthe link of s2: {link(s2)}")
+        raise
 
 
 @pytest.mark.usefixtures("ipv6")
