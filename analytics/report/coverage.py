@@ -17,8 +17,8 @@ LISTED_MAX = 100
 def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
     """Return the entry `coverage` of report.json. A night that `is_waiting` has not given up on missing logs."""
     # A run over all logs is undecided without the end of a lost log, although its checks take that gap as ended.
-    findings = report.findings.select(["kind", "station"]).to_pylist()
-    lost = {row["station"] for row in findings if row["kind"] == LOG_LOST and not report.options.until}
+    findings = [] if report.options.until else report.findings.select(["kind", "station"]).to_pylist()
+    lost = {row["station"] for row in findings if row["kind"] == LOG_LOST}
     doubts = [
         replace(doubt, affects_day=True) if not doubt.host and doubt.station in lost else doubt
         for doubt in report.doubts
