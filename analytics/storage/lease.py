@@ -10,7 +10,6 @@ At least one of them therefore sees the other. All times are the store's, so the
 
 from __future__ import annotations
 
-import threading
 import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -19,6 +18,7 @@ from typing import Any
 
 from roamcast.analytics.storage.interface import PublishError
 from roamcast.analytics.storage.remote import children, read_start
+from roamcast.transport.periodic import repeating
 
 PREFIX = ".lease."
 PROBE_SUFFIX = ".probe"
@@ -61,11 +61,7 @@ class Lease:
             for name in self._expired_files(now):
                 self.has_taken_over |= name.isdecimal()
                 self._remove(name)
-            ended = threading.Event()
-            renewing = threading.Thread(target=self._renew_until, args=(ended,), name="audit-lease", daemon=True)
-            renewing.start()
-            cleanup.callback(renewing.join)
-            cleanup.callback(ended.set)
+            cleanup.enter_context(repeating(self._renew, RENEWAL_SECONDS, "audit-lease"))
             yield
 
     def confirm(self) -> None:
@@ -130,11 +126,10 @@ class Lease:
                     raise self._refusal()
         return expired
 
-    def _renew_until(self, ended: threading.Event) -> None:
-        while not ended.wait(RENEWAL_SECONDS):
-            with suppress(Exception):  # an outage matters only if another run takes over, which `confirm` finds
-                if self._owns(self._claim):
-                    self._system.pipe_file(self._path(self._renewal), b"")
+    def _renew(self) -> None:
+        with suppress(Exception):  # an outage matters only if another run takes over, which `confirm` finds
+            if self._owns(self._claim):
+                self._system.pipe_file(self._path(self._renewal), b"")
 
     def _release(self) -> None:
         with suppress(Exception):  # what cannot be removed expires

@@ -21,8 +21,8 @@ from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.memory import resident_meter
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.mss_station.system.periodic import repeating
 from roamcast.transport.identity.curve import CurveKeys
+from roamcast.transport.periodic import repeating
 from roamcast.transport.sockets.accepted import can_measure_connections
 from roamcast.transport.sockets.context import new_context
 from roamcast.transport.sockets.listener import Listener

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Final
 
-from roamcast.mss_station.system.periodic import repeating
+from roamcast.transport.periodic import repeating
 
 STATM: Final = "/proc/self/statm"
 INTERVAL_S: Final = 10.0

@@ -1,4 +1,4 @@
-"""Periodic work in a thread, for the few jobs that must not wait for the station's loop or hold it up."""
+"""Periodic work in a thread, for the few jobs that must not wait for their caller or hold it up."""
 
 from __future__ import annotations
 
