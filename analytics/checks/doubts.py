@@ -20,6 +20,7 @@ from roamcast.analytics.model.tables import UNDECIDED
 
 RESTS_ON_ABSENCE = frozenset(
     {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
+    | {"not_sent", "sent_other"}
 )
 """The findings that rest on an absence from a log. They are undecided while their host is in doubt."""
 

@@ -10,7 +10,16 @@ from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
 from roamcast.analytics.model.ids import EPOCH_BITS, N_BITS, NEVER, SLOT_BITS
-from roamcast.middleware.model.delivery_log import BEFORE, ENROLLED, EXPIRED, LEFT, PLACE_SHIFT, PLACE_ZERO
+from roamcast.middleware.model.delivery_log import (
+    BEFORE,
+    DIGEST_MODULUS,
+    ENROLLED,
+    EXPIRED,
+    LEFT,
+    PLACE_SHIFT,
+    PLACE_ZERO,
+    SLOT_FACTOR,
+)
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
@@ -36,6 +45,8 @@ CONSTANTS: dict[str, Any] = {
     "PLACE_LIMIT": 1 << PLACE_SHIFT,
     "PLACE_ZERO": PLACE_ZERO,
     "NEVER": NEVER,
+    "DIGEST_MODULUS": DIGEST_MODULUS,
+    "SLOT_FACTOR": SLOT_FACTOR,
     "FAMILIES_FROM": FAMILIES_FROM,
     "TIME_MAX": TIME_MAX,
     "SECOND": SECOND,

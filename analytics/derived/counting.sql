@@ -28,12 +28,16 @@ SELECT *, false AS was_counted FROM {{ ref('claims') }}
 
 -- view new_claims
 -- One row for each claim that no earlier night has counted. If only a resume token reported a message and the agent
--- then restarts, that claim is no longer `acked`, and a later session delivers the message again.
+-- then restarts, that claim is no longer `acked`, and a later session delivers the message again. A claim that
+-- is known not to have been sent has no row.
 SELECT d.*
 FROM {{ ref('marked_claims') }} d
 {% if any('counted_sessions') and any('resumed_events') %}
 ANTI JOIN (SELECT client, message FROM {{ ref('marked_claims') }} WHERE was_counted AND NOT acked) withdrawn
     ON withdrawn.client = d.client AND withdrawn.message = d.message
+{% endif %}
+{% if any('unsent_claims') %}
+ANTI JOIN {{ ref('unsent_claims') }} u ON u.client = d.client AND u.place = d.place
 {% endif %}
 WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 
@@ -42,6 +46,7 @@ WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 -- the session began. A journal shows whether a message had expired. Without one, the time of the acknowledgement
 -- decides.
 SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, greatest(least(s.wall, c.wall) - c.sent_at, 0) AS offline,
+    c.position, c.stretch_end,
 {% if any('deadlines') and any('journals') %}
     if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
 {% elif any('deadlines') %}

@@ -126,7 +126,7 @@ WHERE NOT p.repeats_settled
 -- `reported` is true if an acknowledgement covers the delivery. `acked` is also true if only a later session's resume
 -- token does, which shows that the agent had it. Otherwise it is known only from a message that the client sent later.
 -- `wall` is the time of the first acknowledgement that covers the delivery, or 0. `next_sent` is the number of the next
--- message that the client sent, or null.
+-- message that the client sent, or null. `stretch_end` is the `high` of the delivery's row in `stretches`, or null.
 WITH claimed AS (
     SELECT d.client, d.epoch, d.station, d.position, d.id, d.message, d.hlc, d.sent_at, d.acked, d.reported, d.left_at,
         d.lowest, d.highest, d.bits
@@ -148,7 +148,8 @@ WITH claimed AS (
 SELECT c.client, c.epoch, c.station, c.position, {{ place('c.epoch', 'c.position') }} AS place, c.id, c.message, c.hlc,
     c.sent_at,
     c.position <= c.acked AS acked, c.position <= c.reported AS reported,
-    coalesce(t.ack_wall, if(c.position <= c.acked, c.left_at, 0)) AS wall, t.next_sent
+    coalesce(t.ack_wall, if(c.position <= c.acked, c.left_at, 0)) AS wall, t.next_sent,
+    if(c.position > t.stretch_start, t.stretch_end, NULL) AS stretch_end
 FROM claimed c JOIN {{ ref('intervals') }} t ON {{ in_interval('c', 't') }}
 -- Every interval meets this condition, which only guides DuckDB's planner. The planner assumes that a filter keeps a
 -- fifth of the rows. With a filter on the deliveries alone, it takes them for the smaller side and builds its hash

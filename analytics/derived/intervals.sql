@@ -8,15 +8,15 @@
 -- One row for each boundary between intervals: an acknowledgement, with its time `wall`, or a send, with the message's
 -- `number`. `position` is how far the client had come in the session. Each session also has a row with neither, before
 -- all positions, at which its first interval begins.
-SELECT client, epoch, cursor AS position, wall, CAST(NULL AS BIGINT) AS number FROM {{ ref('acks') }}
+SELECT client, epoch, cursor AS position, wall, CAST(NULL AS BIGINT) AS number, stretch_start FROM {{ ref('acks') }}
 UNION ALL
-SELECT client, {{ epoch_of('place') }}, {{ position_of('place') }}, NULL, number
+SELECT client, {{ epoch_of('place') }}, {{ position_of('place') }}, NULL, number, NULL
 FROM {{ ref('sends') }} WHERE place >= 0
 UNION ALL
-SELECT client, epoch, {{ -PLACE_ZERO }}, NULL, NULL FROM {{ ref('logged_sessions') }}
+SELECT client, epoch, {{ -PLACE_ZERO }}, NULL, NULL, NULL FROM {{ ref('logged_sessions') }}
 {% if any('journal_rows') %}
 UNION ALL
-SELECT DISTINCT client, {{ epoch_of('place') }}, {{ -PLACE_ZERO }}, NULL, NULL FROM {{ ref('journal_rows') }}
+SELECT DISTINCT client, {{ epoch_of('place') }}, {{ -PLACE_ZERO }}, NULL, NULL, NULL FROM {{ ref('journal_rows') }}
 {% endif %}
 
 -- table interval_grids
@@ -36,11 +36,15 @@ WINDOW later AS (PARTITION BY client ORDER BY epoch DESC ROWS BETWEEN UNBOUNDED 
 -- One row for each interval and each bucket (`cell`) of `interval_grids` that it overlaps. The interval has the
 -- positions above `low`, up to and including `high`. `ack_wall` is the time of the first acknowledgement that covers
 -- them, and `next_sent` the number of the next message that the client sent. Either is null if there was none.
+-- `stretch_start` and `stretch_end` are the bounds of the first of `stretches` that ends at or after `high`.
 WITH bounded AS (
-    SELECT client, epoch, position AS low, coalesce(next_position, {{ PLACE_ZERO }}) AS high, ack_wall, next_sent
+    SELECT client, epoch, position AS low, coalesce(next_position, {{ PLACE_ZERO }}) AS high, ack_wall, next_sent,
+        next_start, next_end
     FROM {{ scan(ref('interval_bounds'), 'client, epoch', 'position', backward=true, exclusive=true,
-                 min={'next_position': 'position', 'ack_wall': 'wall', 'next_sent': 'number'}) }})
+                 min={'next_position': 'position', 'ack_wall': 'wall', 'next_sent': 'number',
+                      'next_start': 'stretch_start', 'next_end': 'if(stretch_start IS NULL, NULL, position)'}) }})
 SELECT s.client, s.epoch, s.low, s.high, s.ack_wall, least(s.next_sent, g.later_sent) AS next_sent,
+    s.next_start AS stretch_start, s.next_end AS stretch_end,
     explode(sequence({{ cell('s.low + 1', 'g') }}, {{ cell('s.high', 'g') }})) AS cell
 FROM bounded s JOIN {{ ref('interval_grids') }} g ON g.client = s.client AND g.epoch = s.epoch
 WHERE s.low < s.high

@@ -133,7 +133,8 @@ FROM {{ ref('unlogged_sessions') }} WHERE tokens <> 0
 -- table adopted_ack
 -- One row for each adopted session whose WELCOME the host has received, as an `ack` event for the restated position.
 -- There is no row if the logs have an acknowledgement of that session at or below that position.
-SELECT s.file, s.station, s.seg, s.off, s.wall, s.host, s.incarnation, s.epoch, s.cursor
+SELECT s.file, s.station, s.seg, s.off, s.wall, s.host, s.incarnation, s.epoch, s.cursor,
+    CAST(-1 AS BIGINT) AS span, CAST(0 AS BIGINT) AS count, CAST(0 AS BIGINT) AS digest
 FROM {{ ref('unlogged_sessions') }} s
 ANTI JOIN {{ ref('ack_events') }} a
     ON a.host = s.host AND a.incarnation = s.incarnation AND a.epoch = s.epoch AND a.cursor <= s.cursor

@@ -3,14 +3,17 @@
 -- table acks
 -- One row for each position (`cursor`) that a client has acknowledged in a session, with the earliest event that shows
 -- it. The HELLO that begins a session acknowledges the position that it reports for the previous session (`is_hello`).
-SELECT client, epoch, cursor, station, wall, seg, off, is_hello
+-- If one of `stretches` ends at that position, `stretch_start` is its `low`.
+SELECT client, epoch, cursor, station, wall, seg, off, is_hello, stretch_start
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, cursor ORDER BY wall, is_hello, seg > 0, station, seg, off)
-        AS turn
+            AS turn,
+        min(if({{ is_compared() }}, cursor - span, NULL)) OVER (PARTITION BY client, epoch, cursor) AS stretch_start
     FROM (
-        SELECT host, incarnation, epoch, cursor, station, wall, seg, off, false AS is_hello FROM {{ ref('ack_events') }}
+        SELECT host, incarnation, epoch, cursor, station, wall, seg, off, false AS is_hello, span
+        FROM {{ ref('ack_events') }}
         UNION ALL
-        SELECT host, incarnation, previous_epoch, cursor, station, wall, seg, off, true
+        SELECT host, incarnation, previous_epoch, cursor, station, wall, seg, off, true, 0
         FROM {{ ref('session_events') }} WHERE previous_epoch <> 0)
     JOIN {{ ref('clients') }} USING (host, incarnation))
 WHERE turn = 1

@@ -145,6 +145,9 @@
     if({{ duration }} < 0, {{ NEGATIVE }}, CAST(floor(log10(greatest({{ duration }}, 1)) * {{ PER_DECADE }}) AS BIGINT))
 {%- endmacro %}
 
+{#- Whether this night compares the count of an `ack` event. The entries of an earlier night's event may be settled. -#}
+{% macro is_compared() %}(span > 0 AND wall >= {{ unaudited_from }}){% endmacro %}
+
 {#- Whether the log of `station` may lack something from `time` on. -#}
 {% macro in_gap(station, time) %}({{ time }} <= {{ lookup(station, gap_ends, -1) }}){% endmacro %}
 

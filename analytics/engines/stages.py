@@ -14,6 +14,7 @@ _STAGES = {
     "comparing the stations' logs": ("stations", "restatements"),
     "comparing the hosts' journals with the logs": ("journals",),
     "looking for lost and doubled messages": ("exactly_once", "numbers", "affected_hosts"),
+    "comparing what the stations sent with what they owed": ("stretches", "sent"),
     "checking that messages reached only their recipients": ("audience",),
     "checking the order of deliveries": ("order", "causes", "timestamps", "overtaking"),
     "checking the mail between stations": ("station_mail",),

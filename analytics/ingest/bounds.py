@@ -15,7 +15,7 @@ import numpy as np
 from roamcast.analytics.model.evidence import DAMAGED, OPEN, TORN, Columns, Segment, rows
 from roamcast.analytics.model.ids import N_MAX
 from roamcast.analytics.model.tables import Flags
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
+from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 
 SLOT_MAX = 1_023
@@ -42,6 +42,7 @@ BOUNDS = {
     "hosts": (0, (1 << 31) - 1), "cause": _small, "count": _n, "taken": _n, "handed": _n, "left": (-TIME_MAX, TIME_MAX),
     "after": _position, "size": (0, (1 << 31) - 1), "host32": (0, (1 << 32) - 1), "topic": _topic, "last": _position,
     "alone": _small, "life": _n, "wiped": _epoch, "ended": _small, "confirmed": _small, "tokens": _small, "home": _slot,
+    "span": (-1, 2 * PLACE_ZERO), "digest": (0, DIGEST_MODULUS - 1),
 }  # fmt: skip
 """The lowest and the highest valid value of each column."""
 
@@ -49,6 +50,7 @@ BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_epoch[1], so
 """The columns of `order` events that have a lower maximum for some kinds of entry, as (maximum, kinds)."""
 
 BY_EVENT = {
+    ("ack", "count"): (0, (1 << 31) - 1),
     ("posted", "addressee"): _slot,
     ("posted", "number"): _n,
     ("arrived", "number"): _n,

@@ -26,7 +26,7 @@ from roamcast.analytics.model.options import LastAck, LastSend, LogContext
 from roamcast.analytics.nightly import old_states, state_tables
 from roamcast.analytics.nightly.state_tables import Events, Row
 from roamcast.analytics.storage.interface import Output
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.middleware.model.delivery_log import INTS, TEXT, WORD
 
 SCHEMA = 2
 
@@ -209,7 +209,7 @@ def columns_of(event: str, rows: list[Row]) -> dict[str, Any]:
         "seq": np.arange(len(rows), dtype=np.int64),
         "wall": np.array([wall for wall, _ in rows], np.int64),
     }
-    for i, (name, kind) in enumerate(EVENTS[event].items()):
+    for i, (name, kind) in enumerate(state_tables.COLUMNS[event].items()):
         values = [row[i] for _, row in rows]
         if kind == INTS:
             result[name + "_len"] = np.array([len(value) for value in values], np.int64)

@@ -37,7 +37,7 @@ from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
 from roamcast.analytics.nightly.overtaking import backlog_order_findings
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
-_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs")
+_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", "not_sent", "sent_other")
 """The findings that can occur again with the same host and message."""
 
 Entry = tuple[int, int]

@@ -14,13 +14,16 @@ from roamcast.analytics.model.discards import COUNTS, Discards
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.forgotten import ForgottenHosts
 from roamcast.analytics.model.options import LastAck, LastSend
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.middleware.model.delivery_log import ACK, EVENTS, INTS, TEXT, UNCOUNTED_ACK, WORD
 
 Row = tuple[int, tuple[Any, ...]]
 """(wall, values in the order of the event's columns)"""
 
 Events = dict[int, dict[str, list[Row]]]
 """Rows by slot and event name."""
+
+COLUMNS = EVENTS | {ACK: UNCOUNTED_ACK}
+"""The columns of each carried event. A count is compared only once, so it is not carried."""
 
 _EVENT_TYPES = {INTS: pa.list_(pa.int64()), TEXT: pa.string(), WORD: pa.uint64()}
 _FIELD_TYPES = {"int": pa.int64(), "str": pa.string(), "bool": pa.bool_()}
@@ -46,7 +49,7 @@ _DOUBTS = pa.schema(
 def pack_events(events: Events) -> PackedTable:
     """Return one row per event. Each kind of event has a column, which is null in the rows of other kinds."""
     kinds = [
-        (event, pa.struct([(name, _EVENT_TYPES.get(kind, pa.int64())) for name, kind in EVENTS[event].items()]))
+        (event, pa.struct([(name, _EVENT_TYPES.get(kind, pa.int64())) for name, kind in COLUMNS[event].items()]))
         for event in sorted({event for logged in events.values() for event in logged})
     ]
     rows = (

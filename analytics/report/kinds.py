@@ -7,6 +7,8 @@ from dataclasses import dataclass
 HOST, SENT, SESSION, ORDER, MAIL, LIVE, NOWHERE = "host", "sent", "session", "order", "mail", "live", ""
 """The meanings of a finding's `place`: where its host received a message; where it sent one; a session's number; a
 position in the order of `station`; a position in its inbox; HOST or ORDER for a live message; none."""
+STRETCH = "stretch"
+"""The places from `other_place` to `place` were in a stretch that its host acknowledged."""
 
 _REPORT = "Keep the logs, and report the fault to Roamcast's developers with the log rows that the report cites."
 _RESEND = "Ask the sender to send the message again. " + _REPORT
@@ -44,6 +46,19 @@ class Kind:
 
 KINDS: dict[str, Kind] = {
     "missing": Kind("Lost", "A host went past one of its messages without receiving it.", _RESEND, SESSION),
+    "not_sent": Kind(
+        "Never sent", "A station left a message out of its frames, and the host went past it.", _RESEND, STRETCH
+    ),
+    "sent_other": Kind(
+        "Sent wrongly", "A station sent a host other messages than it owed, or in another order.", _REPORT, STRETCH
+    ),
+    "sent_extra": Kind(
+        "More sent than owed",
+        "A station sent a host more messages than the logs account for. Some may be repeats, or meant for others.",
+        "Deal with this host's other findings first, which may explain it. If it has none, keep the logs and report it "
+        "to Roamcast's developers.",
+        STRETCH,
+    ),
     "duplicate": Kind("Doubled", "A host received the same message more than once.", _REPORT, HOST),
     "causal": Kind(
         "Out of causal order",

@@ -23,6 +23,9 @@ _NOUNS: dict[int, str] = {
 
 LEADS = {
     "missing": _MISSED,
+    "not_sent": _MISSED,
+    "sent_other": "{who} acknowledged wrong or misordered messages {when}",
+    "sent_extra": "{who} acknowledged more messages {when} than were meant for it",
     "mail_lost": _MISSED,
     "claim_not_given": _MISSED + ", according to its journal",
     "unverified": "{who} may have missed {message}",
@@ -65,6 +68,8 @@ def lead(finding: Mapping[str, Any], positions: Positions, names: Names) -> str:
         return ""
     host = shown(finding["host"], NAME_MAX)
     message, other = (_described(positions.send_info_of(finding, each), finding, names) for each in ("", "other_"))
+    if finding["kind"] == "not_sent" and not finding["slot"]:
+        message = f"{counted(finding['count'], 'message')} {_when(finding['wall'])}"
     return LEADS[finding["kind"]].format(
         who=f"host {host}" if host else f"station {names.station(finding['station'])}",
         message=message,

@@ -15,10 +15,10 @@ import pyarrow as pa
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.model.evidence import FORGED, SegmentFile
-from roamcast.analytics.model.ids import id_text, place_text
+from roamcast.analytics.model.ids import id_text, place_text, split_place
 from roamcast.analytics.model.tables import NO_CLIENT
 from roamcast.analytics.report.formatting import NAME_MAX, shown
-from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, ORDER, SENT, SESSION, kind_of
+from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, ORDER, SENT, SESSION, STRETCH, kind_of
 
 EVENTS_MAX = 12
 """The number of events shown per finding."""
@@ -28,6 +28,7 @@ QUERIES = {
     "entry": "located_orders",
     "sender": "located_senders",
     "session": "located_sessions",
+    "stretch": "located_stretches",
     "receipt": "located_receipts",
     "cause": "located_receipts",
     "mail": "located_mail",
@@ -149,6 +150,9 @@ class Positions:
                 return f"{message} {request.remark or 'at station'} {row['station']}"
             case "session":
                 return f"session {request.place} of {self._host(request.client)} begins"
+            case "stretch":
+                positions = f"positions {row['low'] + 1} to {row['high']}"
+                return f"{self._host(request.client)} acknowledges {positions}, with {row['count']} sent"
             case "mail":
                 return f"mail {message} {row['happening']}"
             case "live":
@@ -202,6 +206,9 @@ def _requests(finding: Mapping[str, Any]) -> Iterator[_Request]:
     else:
         if kind == SESSION and is_at_host and place:
             yield _Request("session", client=client, place=place)
+        if kind == STRETCH:
+            yield _Request("session", client=client, place=split_place(place)[0])
+            yield _Request("stretch", client=client, place=place)
         if station and message["slot"]:
             yield _Request("entry", station, remark=in_order, **message)
     if finding["kind"].startswith("causal"):

@@ -23,6 +23,13 @@ SELECT w.request, s.station, s.seg, s.off, s.wall
 FROM {{ ref('wanted') }} w JOIN {{ ref('logged_sessions') }} s ON s.client = w.client AND s.epoch = w.place
 WHERE w.what = 'session'
 
+-- query located_stretches
+-- One row for each wanted place, with the `ack` event whose stretch holds it.
+SELECT w.request, t.station, t.seg, t.off, t.wall, t.low, t.high, t.count
+FROM {{ ref('wanted') }} w
+JOIN {{ ref('stretches') }} t ON t.client = w.client AND t.epoch = {{ epoch_of('w.place') }}
+WHERE w.what = 'stretch' AND {{ position_of('w.place') }} BETWEEN t.low + 1 AND t.high
+
 -- query located_receipts
 -- One row for each event that shows that a client received an entry at a place, or for the first time if `place` is 0:
 -- a row of its journal, or a row of an order or a spool with the acknowledgement. For a `cause`, the client is the

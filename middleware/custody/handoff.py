@@ -196,7 +196,7 @@ class Handoff:
             self.sessions.confirm(record)
             cursor = request.cursor - stream.shift
             if cursor > stream.acked_cursor:
-                station.log(ACK, *record.host_id, request.last_epoch, request.cursor)
+                station.log(ACK, *record.host_id, request.last_epoch, request.cursor, *stream.final_stretch(cursor))
         stream.set_final_cursor(cursor, station.table.vector_at(cursor))
         writes: list[Write] = station.spools.trim(record, cursor)
         if asker != station.own:

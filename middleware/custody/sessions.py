@@ -42,6 +42,7 @@ from roamcast.middleware.state.contenders import after_session
 from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.sent_entries import SentEntries
 from roamcast.middleware.state.session import HostSession, Pages
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, vector_pairs
@@ -153,6 +154,7 @@ class Sessions:
             ping_us=hello.ping_s * SECOND,
             clock_offset=station.wall - station.now,
             pages=Pages.resuming(*hello.retained),
+            entries=SentEntries(record.stream.base_cursor),
             sent=record.stream.base_cursor,
             last_received_at=station.now,
             order=record.join or station.bound_order(record.host_id) or 0,
@@ -313,7 +315,7 @@ class Sessions:
         self.downlink.remove(session)
         self.backpressure.forget(session)
         del station.channels[session.channel]
-        record.stream.stop_at(session.sent)
+        record.stream.stop_at(session.sent, session.entries)
         record.detach(session.last_received_at, station.now, station.wall)
         station.detached.append(record.host_id[0])
         station.touched[record] = None

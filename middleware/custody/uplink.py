@@ -326,7 +326,7 @@ class Uplink:
             return False
         stream.acknowledge(cursor)
         station.touched[record] = None
-        station.log(ACK, *session.host_id, session.epoch, cursor)
+        station.log(ACK, *session.host_id, session.epoch, cursor, *session.entries.acknowledge(cursor))
         if record.spool and record.spool[-1].position <= cursor:
             stream.checkpoint()
             station.save(record, *station.spools.trim(record, cursor))

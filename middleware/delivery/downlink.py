@@ -22,6 +22,7 @@ from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.effects import Channel, Deliver
 from roamcast.middleware.model.rows import FAMILIES_FROM, Kind, Row, SpoolItem, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.sent_entries import record_frame
 from roamcast.middleware.state.session import HostSession, Transfer
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import in_flight, pending_entries
@@ -142,8 +143,8 @@ class Downlink:
 
         With `early`, which precedes a live message, only the shared frames are emitted.
         """
-        table = self.station.table
-        end = table.last_position
+        table, out, sessions = self.station.table, self.station.out, self.station.channels
+        end, first = table.last_position, len(out)
         self._subscriptions.revoked_channels.clear()
         if end != self._served_to:
             broadcasts: Entries = list(table.broadcasts(max(self.places.position, self._served_to), end))
@@ -155,6 +156,9 @@ class Downlink:
         self._topic_positions.clear()
         if self.places.has_work and not early:
             self._serve_due(end)
+        for effect in out[first:]:
+            if type(effect) is Deliver:
+                record_frame(effect.entries, [sessions[channel].entries for channel in effect.channels])
 
     def _serve_due(self, end: int) -> None:
         """Serve the hosts that are queued or due, as far as this tick's budget for reading the backlog allows."""

@@ -89,6 +89,7 @@ class Places:
             self.blocked[channel] = session
             if prev is not None:
                 session.sent = min(session.sent, prev)
+                session.entries.rewind(prev)
                 session.pages.end_transfer()  # its SUB was in the last of these frames
 
     # ---- the downlink's moves ----

@@ -29,7 +29,8 @@ ORDER = "order"
 SESSION = "session"
 """A session began."""
 ACK = "ack"
-"""A host acknowledged its stream up to a position."""
+"""A host acknowledged its stream up to position `c`. The station's frames had `count` entries at the last `span` of
+these positions, and `digest` is the sum of their `entry_hash`."""
 MEMBER = "member"
 """A host was enrolled or left, or its custody expired."""
 HANDOFF = "handoff"
@@ -124,7 +125,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "base": INTS,
         "spool": INTS,
     },
-    ACK: {"host": INT, "incarnation": WORD, "e": INT, "c": INT},
+    ACK: {"host": INT, "incarnation": WORD, "e": INT, "c": INT, "span": INT, "count": INT, "digest": INT},
     MEMBER: {"host": INT, "incarnation": WORD, "what": INT, "base": INTS},
     HANDOFF: {"host": INT, "incarnation": WORD, "e": INT, "slot": INT},
     CLOSED: {"slot": INT, "heir": INT, "cut": INT},
@@ -231,6 +232,21 @@ CAUSES = (
 )
 """The column `cause` of `MISSED` is an index into this tuple, so append new causes at the end. They are described in
 docs/internals/delta-causal.md."""
+
+UNCOUNTED_ACK = {name: kind for name, kind in EVENTS[ACK].items() if name not in ("span", "count", "digest")}
+"""The columns of `ACK` up to release 0.5.0. Readers take the others as 0."""
+NO_COUNT = (-1, 0, 0)
+"""The `span`, `count` and `digest` of an `ACK` for which the station has no record of its frames."""
+DIGEST_MODULUS = (1 << 31) - 1
+"""A prime that is small enough for a product of two remainders to fit into an integer of SQL."""
+SLOT_FACTOR = 1_327_217_885
+"""The modulus divided by the golden ratio, which keeps the ids of different stations far apart."""
+
+
+def entry_hash(position: int, slot: int, n: int) -> int:
+    """Return an entry's part of a digest. As a product, it changes the sum also if two entries swap their positions."""
+    return position * (slot * SLOT_FACTOR + n) % DIGEST_MODULUS
+
 
 PLACE_SHIFT = 40
 PLACE_ZERO = 1 << 39

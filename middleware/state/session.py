@@ -12,6 +12,7 @@ from roamcast.middleware.model.host_frames import PAGES_AHEAD
 from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.rows import HostId, MessageId, Vector
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.sent_entries import SentEntries
 
 
 @dataclass(slots=True)
@@ -84,6 +85,7 @@ class HostSession:
     clock_offset: int
     """The station's wall clock minus its monotonic clock at the start of the session."""
     pages: Pages
+    entries: SentEntries
 
     # ---- changed by `delivery.places` ----
     sent: int

@@ -99,10 +99,11 @@ CODES_OF_EVENTS: Final = (
     log.RESTATED_SUB,
     log.RESTATED_SESSION,
     log.RESTATED,
+    log.ACK,
 )
-"""An event's index here is its code in stored log tails: append only."""
+"""An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 
-ensure(sorted(CODES_OF_EVENTS) == sorted(log.EVENTS), "CODES_OF_EVENTS has every event of delivery_log.EVENTS")
+ensure(sorted(CODES_OF_EVENTS[1:]) == sorted(log.EVENTS), "CODES_OF_EVENTS has every event of delivery_log.EVENTS")
 
 LAYOUTS_BY_CODE: Final = [Layout(event, code) for code, event in enumerate(CODES_OF_EVENTS)]
 LAYOUTS: Final = {layout.event: layout for layout in sorted(LAYOUTS_BY_CODE, key=lambda each: key_order(each.event))}

@@ -10,8 +10,11 @@ import struct
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from roamcast.middleware.model.delivery_log import ACK, UNCOUNTED_ACK
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment.rows import LAYOUTS_BY_CODE, Packed
+from roamcast.transport.segment.rows import LAYOUTS, LAYOUTS_BY_CODE, Packed
+
+_UNCOUNTED_ACK: Final = struct.Struct("<xqq" + "".join(UNCOUNTED_ACK.values()))
 
 
 def join_events(events: Iterable[Packed]) -> bytes:
@@ -23,6 +26,10 @@ def split_events(data: bytes, at: int) -> list[Packed]:
     """Reverse `join_events`, starting at byte `at`. Invalid data raises ValueError, IndexError or struct.error."""
     events: list[Packed] = []
     while at < len(data):
+        if data[at] == 0:  # stored by a release up to 0.5.0
+            events.append((LAYOUTS[ACK], LAYOUTS[ACK].pack(*_UNCOUNTED_ACK.unpack_from(data, at), 0, 0, 0), b""))
+            at += _UNCOUNTED_ACK.size
+            continue
         layout = LAYOUTS_BY_CODE[data[at]]
         row = data[at + 1 : at + 1 + layout.size]
         at += 1 + layout.size

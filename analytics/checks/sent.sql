@@ -1,0 +1,54 @@
+-- Checks that a station has sent what it owed, by the counts in its `ack` events (see derived/stretches.sql).
+
+-- view mismatched_counts if any('differing_stretches')
+-- One row for each stretch with a difference that nothing explains, from `other_place` to `place`.
+SELECT *, low + 1 AS first_position, {{ place('epoch', 'low + 1') }} AS other_place, {{ place('epoch', 'high') }} AS place
+FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
+
+-- check not_sent if any('differing_stretches', 'sent < owed')
+-- says station {station} sent host {host} {sent} of {owed} messages at positions {first_position} to {high} of session {epoch}{detail}{remark}
+-- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
+-- each message that the digest identifies, and otherwise one for the stretch.
+--
+-- A station rightly omits a direct message whose body was lost with its origin, and notifies the host of a gap. No log
+-- says which stations had a body, so the finding is undecided if such messages can account for it.
+-- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
+{% if lost %}
+WITH orphaned AS (
+    SELECT c.client, c.epoch, c.high, u.position, count(*) AS count
+    FROM {{ ref('stretch_claims') }} c
+    JOIN {{ ref('mismatched_counts') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.high = c.high
+    JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
+    SEMI JOIN {{ ref('closed_events') }} e ON e.slot = x.slot AND e.station = d.station AND e.wall <= d.wall
+    LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
+    GROUP BY c.client, c.epoch, c.high, u.position)
+{% endif %}
+SELECT *, if(orphans >= count, 'undecided', 'violation') AS severity,
+    if(orphans >= count, '; the body may have been lost with a station', '') AS remark
+FROM (
+    SELECT d.client, d.station, d.epoch, d.first_position, d.high, d.wall, d.sent, d.owed, u.id AS message,
+        coalesce(u.place, d.other_place) AS other_place, coalesce(u.place, d.place) AS place,
+        if(u.id IS NULL, d.owed - d.sent, 1) AS count, {{ 'o.count' if lost else 0 }} AS orphans,
+        if(u.id IS NULL, '',
+            concat(', and left out ', {{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position))
+            AS detail
+    FROM {{ ref('mismatched_counts') }} d
+    LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = d.client AND u.epoch = d.epoch AND u.high = d.high
+    {% if lost %}
+    LEFT JOIN orphaned o ON o.client = d.client AND o.epoch = d.epoch AND o.high = d.high
+        AND o.position IS NOT DISTINCT FROM u.position
+    {% endif %}
+    WHERE d.sent < d.owed)
+
+-- check sent_other if any('differing_stretches')
+-- says station {station} sent host {host} other messages than it owed, or in another order, at positions {first_position} to {high} of session {epoch}
+-- Finds a stretch with as many entries as were owed, but with another digest.
+-- Example: station 1 orders m1 before m2, and its frame for bob has m2 before m1.
+SELECT * FROM {{ ref('mismatched_counts') }} WHERE sent = owed
+
+-- check sent_extra if any('differing_stretches')
+-- says station {station} sent host {host} more messages than it owed, {sent} instead of {owed}, at positions {first_position} to {high} of session {epoch}
+-- Finds a stretch with more entries than were owed. It is undecided, because the station may be right, and the audit
+-- may have overlooked a subscription or a message.
+-- Example: station 1 owes bob m1, and its frames have m1 twice.
+SELECT 'undecided' AS severity, * FROM {{ ref('mismatched_counts') }} WHERE sent > owed

@@ -1,0 +1,110 @@
+-- The comparison of what the stations sent with what they owed (docs/reference/delivery-log.md, "Counts").
+--
+-- A stretch is the positions that one `ack` event newly acknowledges. The event has the number and the digest of the
+-- entries that the station had put into frames there. `claims` derives the same from the order and the subscriptions.
+-- A delivery is counted if the two agree, and is otherwise inferred.
+
+-- view stretches
+-- One row for each stretch that this night compares, with the positions above `low`, up to and including `high`.
+SELECT client, epoch, station, cursor - span AS low, cursor AS high, count, digest, wall, seg, off
+FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
+WHERE {{ is_compared() }}
+
+-- view stretch_claims
+-- One row for each claim within a stretch, which ends at the position `high`, with its part of the digest.
+SELECT client, epoch, station, stretch_end AS high, position, place, id,
+    (position % {{ DIGEST_MODULUS }} + {{ DIGEST_MODULUS }})
+        * (({{ slot_of('id') }} * {{ SLOT_FACTOR }} + {{ n_of('id') }}) % {{ DIGEST_MODULUS }})
+        % {{ DIGEST_MODULUS }} AS digest
+FROM {{ ref('claims') }} WHERE stretch_end IS NOT NULL
+
+-- table differing_sessions if any('ack_events')
+-- One row for each session in which the sums over all stretches differ from those of their claims. Deliveries are thus
+-- summed up where they are stored, and only these sessions are compared stretch by stretch.
+SELECT client, epoch, station
+FROM (
+    SELECT client, epoch, station, 1 AS count, digest FROM {{ ref('stretch_claims') }}
+    UNION ALL
+    SELECT client, epoch, station, -count, -digest FROM {{ ref('stretches') }})
+GROUP BY client, epoch, station
+HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
+
+-- table differing_stretches if any('differing_sessions')
+-- One row for each stretch in which the station `sent` other entries than it `owed`. `lacking_digest` is the difference
+-- of the digests. A session whose start is in no log has no claims and no rows; doubts.sql reports it.
+--
+-- `reason` is 'mismatch', unless the station sent more than it owed and one of the following explains that. Nothing
+-- explains fewer entries, or as many but other ones.
+-- - 'subscription_contested': another station refused the SUB, so its messages are allowed but not required.
+-- - 'subscription_ended': the same holds for the messages that were in flight when a subscription ended.
+-- - 'no_count': the host's next session reported these positions before midnight, and that night has settled them.
+WITH owed AS (
+    SELECT client, epoch, station, high, count(*) AS count, sum(digest) % {{ DIGEST_MODULUS }} AS digest
+    FROM {{ ref('stretch_claims') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client, epoch, station)
+    GROUP BY client, epoch, station, high),
+reported AS (
+    SELECT client, epoch, max(cursor) AS cursor
+    FROM {{ ref('acks') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client, epoch)
+    WHERE wall < {{ unaudited_from }}
+    GROUP BY client, epoch),
+differing AS (
+    SELECT t.client, t.epoch, t.station, t.low, t.high, t.wall, t.count AS sent, coalesce(o.count, 0) AS owed,
+        CAST((coalesce(o.digest, 0) - t.digest + {{ DIGEST_MODULUS }}) % {{ DIGEST_MODULUS }} AS BIGINT)
+            AS lacking_digest,
+        t.low < r.cursor OR (s.left_at > 0 AND s.left_at < {{ unaudited_from }}) AS was_reported
+    FROM {{ ref('stretches') }} t
+    SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = t.client AND d.epoch = t.epoch AND d.station = t.station
+    JOIN {{ ref('sessions') }} s ON s.client = t.client AND s.epoch = t.epoch AND s.station = t.station
+    LEFT JOIN owed o ON o.client = t.client AND o.epoch = t.epoch AND o.station = t.station AND o.high = t.high
+    LEFT JOIN reported r ON r.client = t.client AND r.epoch = t.epoch
+    WHERE t.count <> coalesce(o.count, 0) OR t.digest <> coalesce(o.digest, 0))
+SELECT d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.lacking_digest,
+    CASE
+        WHEN d.sent <= d.owed THEN 'mismatch'
+        {% if any('subscription_ends') %}
+        WHEN min(x.epoch) = 0 THEN 'subscription_contested'
+        WHEN min(x.epoch) > 0 THEN 'subscription_ended'
+        {% endif %}
+        WHEN bool_or(d.was_reported) THEN 'no_count'
+        ELSE 'mismatch'
+    END AS reason
+FROM differing d
+{% if any('subscription_ends') %}
+LEFT JOIN {{ ref('subscription_ends') }} x
+    ON x.client = d.client AND {{ place('x.epoch', 'x.cursor') }} < {{ place('d.epoch', 'd.high') }}
+    AND {{ place('d.epoch', 'd.low') }} < coalesce({{ place('x.final_epoch', 'x.last') }}, {{ NEVER }})
+{% endif %}
+GROUP BY d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.lacking_digest
+
+-- table unsent_claims if any('differing_stretches', 'sent < owed')
+-- One row for each claim that is known not to have been sent: it is the only one that its stretch lacks, so that the
+-- digests identify it, or nothing was sent in its stretch. It is no delivery.
+SELECT c.client, c.epoch, c.station, c.high, c.position, c.place, c.id
+FROM {{ ref('stretch_claims') }} c
+JOIN {{ ref('differing_stretches') }} d
+    ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.high
+WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
+
+-- view inferred_claims
+-- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or
+-- 'older_station' if the station's release logs no counts, or 'no_count' if no `ack` event with a count covers it.
+-- In the log of a later release, only the acknowledgement of a session's opening has a `span` of 0.
+SELECT c.client, c.epoch, c.station, c.position, c.id, if(c.position <= o.cursor, 'older_station', 'no_count') AS reason
+FROM {{ ref('counted_claims') }} c
+LEFT JOIN (
+    SELECT client, epoch, max(cursor) AS cursor
+    FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
+    WHERE span = 0 AND seg > 0 GROUP BY client, epoch) o ON o.client = c.client AND o.epoch = c.epoch
+WHERE c.stretch_end IS NULL AND NOT c.is_expired
+{% if any('differing_stretches') %}
+UNION ALL
+SELECT c.client, c.epoch, c.station, c.position, c.id, d.reason
+FROM {{ ref('counted_claims') }} c
+JOIN {{ ref('differing_stretches') }} d
+    ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.stretch_end
+WHERE NOT c.is_expired
+{% endif %}
+
+-- query inferred_counts
+-- One row for each reason for which some of the day's deliveries are inferred.
+SELECT reason, count(*) AS count FROM {{ ref('inferred_claims') }} GROUP BY reason ORDER BY reason
