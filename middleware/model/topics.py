@@ -9,7 +9,7 @@ the *wildcard* `pos.*`. Their names and numbers are derived from the family's, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from roamcast.middleware.model.rows import FAMILIES_FROM, PRESENCE, owner_of, wildcard_of
@@ -47,6 +47,7 @@ class Topics:
         before: the previous snapshot, from which the names of removed topics are kept.
         departed: the hosts that may have left any of the shared sets since `before`.
         former: further names of current or removed topics, by number, that predate `before`.
+        closed: the revoked hosts that are about to be forgotten, and whose own topics no longer exist.
     """
 
     def __init__(
@@ -60,9 +61,11 @@ class Topics:
         before: Topics | None = None,
         departed: Collection[int] = (),
         former: Mapping[int, str] | None = None,
+        closed: Container[int] = (),
     ) -> None:
         self.presence = presence
         self.watchers = watchers
+        self.closed = closed
         self._trusted = trusted
         self._departed = departed
         self._departures: int = len(departed) + (0 if before is None else before._departures)
@@ -119,6 +122,8 @@ class Topics:
 
     def exists(self, number: int) -> bool:
         """Return whether the topic currently exists."""
+        if number >= FAMILIES_FROM and owner_of(number) in self.closed:
+            return False
         return self.presence if number >= PRESENCE else (wildcard_of(number) or number) in self._by_number
 
     def was_removed(self, number: int) -> bool:

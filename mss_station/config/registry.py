@@ -201,7 +201,9 @@ class ConfigRegistry:
         self.book = self.topic_registry  # released name
         self.topic_names = NameIndex()
         self.group_names = NameIndex()
-        self._topics = Topics(former=former)
+        self._closed: set[int] = set()
+        """The numbers of the hosts whose records are closed. All snapshots of the topics share this set."""
+        self._topics = Topics(former=former, closed=self._closed)
         self._topics_outdated = False
         self.clusters = ClusterRegistry(self._slot_of)
         self.holds: dict[int, int] = {}
@@ -230,7 +232,7 @@ class ConfigRegistry:
         loaders: dict[str, Callable[[str, bytes], object]] = {
             schema.ERASED: lambda key, _: self._hosts.erase(sys.intern(key.removeprefix(schema.ERASED)), True),
             schema.REVOKED: lambda key, _: self._hosts.revoke(*schema.revocation(key), True),
-            schema.HOSTS: lambda key, value: self._hosts.load(schema.read_host(key, value)),
+            schema.HOSTS: lambda key, value: self._hosts.load(self._read_host(key, value)),
             topic_schema.GROUPS: lambda key, _: groups.put_member(*topic_schema.split_member(key), True),
         }
         by_prefix: dict[str, list[Entry]] = {prefix: [] for prefix in loaders}
@@ -336,9 +338,18 @@ class ConfigRegistry:
 
     def _apply_host(self, key: str, value: bytes | None) -> list[Change]:
         changes: list[Change] = []
-        record = self._read(key, value, schema.read_host, changes)
         name = sys.intern(key.removeprefix(schema.HOSTS))
+        if before := self._hosts.record(name):
+            self._closed.discard(before.number)
+        record = self._read(key, value, self._read_host, changes)
         return changes + self._with_topics(self._hosts.put(name, record)) + self._if_erased(name)
+
+    def _read_host(self, key: str, value: bytes) -> HostRecord:
+        """Decode a host's record, and note whether it is closed."""
+        record = schema.read_host(key, value)
+        if schema.is_closed(key, value):
+            self._closed.add(record.number)
+        return record
 
     def _forget_host(self, key: str) -> list[Change]:
         record = self._hosts.record(key.removeprefix(schema.HOSTS))
@@ -647,6 +658,7 @@ class ConfigRegistry:
                 senders=senders_of(hosts.__getitem__),
                 departed=self.topic_registry.host_groups.take_departed(),
                 before=self._topics,
+                closed=self._closed,
             )
         return self._topics
 

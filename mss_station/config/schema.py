@@ -1,7 +1,7 @@
 """Keys and values of the replicated configuration. Each value is one small CBOR map.
 
     stations/<id>                 slot, generation, hosts, stations, keys, signing, state, heir, released, host-key
-    hosts/<name>                  number, key, slot, rekeys
+    hosts/<name>                  number, key, slot, rekeys, closed
     revoked/<name>/<key hash>     empty; the key itself is the revocation
     replaced/<name>/<key hash>    empty; a former key of the host, which stays invalid
     erased/<name>                 empty; revokes the name whatever its key, and has its data deleted
@@ -328,6 +328,16 @@ def host_value(record: HostRecord) -> bytes:
     """Encode a host record."""
     rekeys = {"rekeys": record.rekeys} if record.rekeys else {}
     return encode_map({"number": record.number, "key": record.key, "slot": record.slot, **rekeys})
+
+
+def closed_value(key: str, value: bytes) -> bytes:
+    """Add to a host record that the host is about to be forgotten, and its own topics take no more subscriptions."""
+    return encode_map(read_map(key, value) | {"closed": True})
+
+
+def is_closed(key: str, value: bytes) -> bool:
+    """Return whether a valid host record is a `closed_value`. The usual one is not decoded, to keep a start fast."""
+    return b"closed" in value and read_map(key, value).get("closed") is True
 
 
 def read_setting(key: str, value: bytes) -> Plain:

@@ -151,7 +151,12 @@ class Forgetter:
     # ---- deletion ----
 
     def _forget(self, marks: Marks) -> Iterator[None]:
-        # First, every station must have the revocations. One that lacked them would go on serving these hosts.
+        # Suppose that a peer accepts a subscription to `pos.ada` while the deletion of ada's record is on its way. The
+        # subscriber could never end it, because no station knows the name any more. So the topics are closed first.
+        for names in _slices(list(marks), HOSTS_PER_STEP):
+            self._close_topics(names)
+            yield
+        # Every station must also have the revocations. One that lacked them would go on serving these hosts.
         yield from self._synchronise()
         # Then the hosts' last log entries must be delivered everywhere. An entry that arrived after the deletion would
         # create the host's state again, and a duplicate would not be recognised.
@@ -173,6 +178,12 @@ class Forgetter:
                         self._replicator.put(key, None)
             yield
         self._metrics.notice(Notice("info", "hosts_forgotten", {"hosts": len(deleted)}))
+
+    def _close_topics(self, names: Sequence[str]) -> None:
+        for key in map(schema.host_key, filter(self._registry.revoked_host, names)):
+            entry = self._replicator.entries[key]
+            if entry.value and self._registry.has_applied(entry) and not schema.is_closed(key, entry.value):
+                self._amend(key, schema.closed_value(key, entry.value))
 
     def _delete_records(self, names: list[str]) -> list[str]:
         """Delete the hosts' records, and remove them from all lists, so that the next owner of a name has no rights."""

@@ -88,6 +88,26 @@ def test_a_forgotten_host_leaves_no_trace_no_rights_and_no_number_to_the_next_ow
         assert_audit_is_clean(group, tmp_path / "uploaded")
 
 
+def test_no_station_accepts_a_subscription_that_the_deletion_of_its_owner_could_overtake(tmp_path):
+    with AgeingGroup(tmp_path, 3, SETTINGS, topics=["pos.<host>"]) as group:
+        s1, s2, s3 = group.stations
+        office = group.agent("office", "s2")
+        group.enrol(["ada", "recent"], "s1")
+        s1.admin.hosts.revoke("ada")
+        group.sync()
+        record = "SELECT value FROM lan_entry WHERE key = 'hosts/ada'"
+        before = query(s2, record)
+        s3.stop()  # the pass cannot get beyond its first step
+        group.pass_days()
+        s1.admin.hosts.revoke("recent")
+        until(lambda: query(s2, record) != before, "s2 learns that ada is about to be forgotten")
+        assert "ada" in names_at(s2)
+        assert office.subscribe("pos.ada").wait(TIMEOUT_S) == "refused"
+        s2.restart()
+        assert office.subscribe("$presence/ada").wait(TIMEOUT_S) == "refused"
+        stored(office.unsubscribe("pos.ada"), office.subscribe("pos.recent"), office.subscribe("pos.*"))
+
+
 @pytest.mark.long
 def test_forgetting_waits_for_a_station_that_is_down_and_for_a_subscriber(tmp_path):
     with AgeingGroup(tmp_path, 3, SETTINGS, topics=["pos.<host>"]) as group:

@@ -65,7 +65,7 @@ class LateConfiguration:
         """Return the topics as far as they have arrived. A list that is missing permits no host."""
         true = self._true_topics()
         arrived = (Topic(one.number, one.name, (), ()) if one.number in self._missing_topics else one for one in true)
-        return Topics(arrived, presence=true.presence)
+        return Topics(arrived, presence=true.presence, closed=true.closed)
 
     def start(self, hosts: Mapping[int, str]) -> None:
         """Withhold about half of the topics and of the known `hosts` from a new process."""

@@ -409,6 +409,10 @@ class StationNode:
             self._topics = version, topics
             self._put_topics()
 
+    def has_closed(self, host: int) -> bool:
+        """Return whether the running core accepts no more subscriptions to the own topics of `host`."""
+        return self.core is not None and host in self.core.station.topics.closed
+
     def _put_topics(self) -> None:
         self.put("set_topics", self._topics[1] if self._late is None else self._late.topics())
 

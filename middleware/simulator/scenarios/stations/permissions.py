@@ -55,6 +55,8 @@ class Permissions:
         self._joined: dict[str, int] = {}
         """The time by which all stations know each host."""
         self._version = 0
+        self.closed: frozenset[int] = frozenset()
+        """The hosts whose own topics are closed, by number."""
         self.ever_denied: set[tuple[str, str]] = set()
         """(host, configured topic) for each permission to receive that was ever revoked."""
 
@@ -89,7 +91,7 @@ class Permissions:
                 for what in ("send", "receive")
             )
             found.append(Topic(number, name, send, receive))
-        return Topics(found, presence=self.presence)
+        return Topics(found, presence=self.presence, closed=self.closed)
 
     def toggle(self, rng: Random) -> None:
         """Grant or revoke a random permission."""
@@ -129,6 +131,11 @@ class Permissions:
     def joined(self, host: str) -> None:
         """Record the enrolment of a host, and publish its permissions."""
         self._joined[host] = self._world.now + self._options.duration // 4
+        self.publish()
+
+    def close(self, host: int) -> None:
+        """Close the own topics of a host that is about to be forgotten."""
+        self.closed |= {host}
         self.publish()
 
     def initialise(self, station: StationNode) -> None:

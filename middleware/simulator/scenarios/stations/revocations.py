@@ -60,9 +60,16 @@ class Revocations:
             for station in self._group.stations.values():
                 self._world.after(self._delay(), station.forget, host.number)
             return
-        if stations and all(_has_stored_revocation(station, host) for station in stations):
+        if stations and host.number not in self._deployment.permissions.closed:
+            if _has_stored_revocation(stations[0], host):
+                stations[0].in_next_tick(partial(self._close, host.number))
+        elif stations and all(_has_stored_revocation(each, host) and each.has_closed(host.number) for each in stations):
             stations[0].in_next_tick(partial(attempt.step, self._group.slots))
         self._world.after(STEP_INTERVAL, self._forget, attempt)
+
+    def _close(self, host: int, core: StationCore) -> None:
+        if core.unneeded_hosts([host]):
+            self._deployment.permissions.close(host)
 
 
 def _has_stored_revocation(station: StationNode, host: HostNode) -> bool:

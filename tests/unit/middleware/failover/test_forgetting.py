@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.model.delivery_log import RESTATED_HOST
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.state.restatement import Restatement
 from tests.unit.middleware.failover.fleet import Fleet
 from tests.unit.middleware.failover.group import COLLECTED, entries, nothing
@@ -94,6 +95,23 @@ def test_a_host_is_needed_until_it_is_offline_and_its_last_subscriber_has_gone(n
     assert net.cores[1].unneeded_hosts(revoked) == {bob.number}
     net.tick(1, lambda core: core.revoke(friend.number))
     assert net.cores[1].unneeded_hosts(revoked) == revoked
+
+
+@pytest.mark.parametrize("topic", ["pos.ada", "$presence/ada"])
+def test_a_subscription_that_crosses_the_deletion_of_its_owner_leaves_nothing_behind(net, topic):
+    net.configure(*net.topics, presence=True)
+    friend, ada = net.attach(friend=2, ada=3)
+    erase(net, ada, 1, 2, 3)
+    closed = Topics(net.topics, presence=True, closed={ada.number})
+    for slot in net.cores:
+        net.tick(slot, lambda core: core.set_topics(closed))
+    net.wait_for(begin_barrier(net).has_passed, 2 * COLLECTED)
+    net.tick(1, lambda core: core.forget([ada.number]))
+    friend.subscribe(topic)
+    forget(net, ada)
+    friend.unsubscribe(topic)
+    net.run(COLLECTED)
+    assert [core.station.registry.subscribers for core in net.cores.values()] == [{}, {}, {}]
 
 
 def test_a_restatement_leaves_out_a_host_that_is_forgotten_between_its_steps(net):
