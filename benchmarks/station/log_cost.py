@@ -20,7 +20,7 @@ from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
 from benchmarks.rig.tables import table
 from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY
-from roamcast.middleware.model.delivery_log import ACK, EVENTS, ORDER, Logged
+from roamcast.middleware.model.delivery_log import ACK, DIGEST_MODULUS, EVENTS, ORDER, Logged, entry_hash
 from roamcast.middleware.model.effects import Effect, Persist
 from roamcast.middleware.model.rows import Item, Kind, Row
 from roamcast.middleware.model.settings import SECOND, Settings
@@ -69,6 +69,7 @@ def measure(workdir: Path, plan: Plan) -> Json:
 def ticks_of(size: int, count: int) -> list[list[Effect]]:
     """Build the effects of `count` messages in ticks of `size`, with one acknowledgement per four messages."""
     made: list[list[Effect]] = []
+    acked: Counter[int] = Counter()
     for begin in range(1, count + 1, size):
         effects: list[Effect] = []
         writes: list[Write] = []
@@ -98,7 +99,10 @@ def ticks_of(size: int, count: int) -> list[list[Effect]]:
             fields = (n, 1, n, 0, host, incarnation, number, 10**15 + n, 1, n - 1, 0, len(item), flat)
             effects.append(Logged(ORDER, fields))
             if n % 4 == 0:
-                effects.append(Logged(ACK, (host, incarnation, 1, n - 1)))
+                stretch = range(acked[host] + 1, n)
+                digest = sum(entry_hash(position, 1, position) for position in stretch) % DIGEST_MODULUS
+                effects.append(Logged(ACK, (host, incarnation, 1, n - 1, len(stretch), len(stretch), digest)))
+                acked[host] = n - 1
         made.append([*effects, Persist(tuple(writes))])
     return made
 

@@ -20,7 +20,7 @@ from roamcast.analytics.ingest.bounds import select_rows
 from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.model.evidence import Columns, Segment
 from roamcast.analytics.model.tables import Ints
-from roamcast.middleware.model.delivery_log import EVENTS, INTS
+from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, EVENTS, INTS, SLOT_FACTOR
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KEYS_NAME, KeysFile, StationKeys, keys_text
@@ -118,11 +118,12 @@ class Group:
         columns = {name: values[order] for name, values in self._facts.items()}
         columns |= {"position": np.arange(1, len(order) + 1), "wall": BEGIN + arrival[order]}
         columns["stamp_len"], columns["stamp"] = self._stamps(station, order)
+        sessions, acks = self._sessions(station), self._acks(station, order, arrival[order])
         events = {
             "member": self._members(station),
-            "session": self._sessions(station),
+            "session": sessions,
             "order": columns,
-            "ack": self._acks(station, order, arrival[order]),
+            "ack": acks | _stretches(columns, sessions, acks),
         }
         # The first day has a restatement too, as after a restart, so that it costs what any night does.
         days = [self._restatement(station, events, day * DAY or HOUR // 2) for day in range(self.shape.days)]
@@ -233,7 +234,34 @@ class Group:
             rows = np.union1d(broadcasts[leg[broadcasts] == number], np.flatnonzero(leg == number)[-1:])
             parts.append((np.repeat(present, len(rows)), np.tile(rows, len(present))))
         host, row = (np.concatenate(column) for column in zip(*parts, strict=True))
+        row, host = np.divmod(np.unique(row * self.shape.hosts + host), self.shape.hosts)
         return self._identities(host, leg[row]) | {"c": row + 1, "wall": BEGIN + arrival[row] + 1_000}
+
+
+def _stretches(order: Columns, sessions: Columns, acks: Columns) -> Columns:
+    """Return the `span`, `count` and `digest` of a station's acknowledgements, which are sorted by position."""
+    span, count, digest = (np.zeros_like(acks["c"]) for _ in range(3))
+    hashes = order["position"] * ((order["slot"] * SLOT_FACTOR + order["n"]) % DIGEST_MODULUS) % DIGEST_MODULUS
+    bases = np.split(sessions["base"], np.cumsum(sessions["base_len"]))
+    for host in np.unique(acks["host"]):
+        stream, own_acks = _stream(order, host), np.flatnonzero(acks["host"] == host)
+        slot, n = order["slot"][stream], order["n"][stream]
+        for session in np.flatnonzero(sessions["host"] == host):
+            rows = own_acks[acks["e"][own_acks] == sessions["e"][session]]
+            sent = stream[n > bases[session][slot]]
+            cursors = np.append(0, acks["c"][rows])
+            ends = np.searchsorted(sent, cursors)
+            span[rows], count[rows] = np.diff(cursors), np.diff(ends)
+            digest[rows] = np.diff(np.append(0, np.cumsum(hashes[sent]))[ends]) % DIGEST_MODULUS
+    return {"span": span, "count": count, "digest": digest}
+
+
+def _stream(order: Columns, host: int) -> Ints:
+    """Return the rows of a station's order that are meant for a host."""
+    kind = order["kind"]
+    is_own_sub = (kind == Kind.SUB) & (order["host"] == host)
+    is_followed = (kind == Kind.TOPIC) & np.logical_or.accumulate(is_own_sub)
+    return np.flatnonzero((kind == Kind.BROADCAST) | (order["addressee"] == host) | is_own_sub | is_followed)
 
 
 def _filled(event: str, values: Columns) -> Columns:
