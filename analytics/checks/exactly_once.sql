@@ -75,12 +75,14 @@ FROM (
 WHERE turn = 2
 
 -- table host_progress
--- One row for each client, origin (`slot`) and value of `notice_base`. That value is the base of a session that
--- notified the client of a gap, or 0 for all its other sessions. The other columns are entry numbers of that origin
--- too. `passed` is the highest entry that the client is past, by a base or by an acknowledged delivery. `claimed` is
--- the same without the journal's evidence. `unverified` is the highest entry that is covered by the base of a session
--- whose predecessor is in no log. If the client moved around midnight, `before_move` is the highest entry that it had
--- passed in an earlier session, by the stations' logs and also by its journal if it has one.
+-- One row for each client, origin (`slot`) and session that notified the client of a gap, with that session's
+-- `notice_epoch` and `notice_base`. One more row, in which these are null and 0, stands for all its other sessions.
+--
+-- The other columns are entry numbers of that origin. `passed` is the highest entry that the client is past, by a base
+-- or by an acknowledged delivery. `claimed` is the same without the journal's evidence. `unverified` is the highest
+-- entry that is covered by the base of a session whose predecessor is in no log. If the client moved around midnight,
+-- `before_move` is the highest entry that it had passed in an earlier session, by the stations' logs and also by its
+-- journal if it has one.
 --
 -- `kept` is the highest entry that the client had passed before the notice, so the notice excuses only the entries in
 -- (`kept`, `notice_base`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
@@ -131,11 +133,12 @@ by_session AS (
     {% endif %}
     GROUP BY client, slot, epoch)
 SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, notice_base,
-    min(kept) AS kept, max(before_move) AS before_move
+    notice_epoch, min(kept) AS kept, max(before_move) AS before_move
 FROM (
-    SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept FROM by_session
+    SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept, if(notice_base > 0, epoch, NULL) AS notice_epoch
+    FROM by_session
     WINDOW earlier AS (PARTITION BY client, slot ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
-GROUP BY client, slot, notice_base
+GROUP BY client, slot, notice_base, notice_epoch
 
 -- view inherited_messages
 -- One row for each client and each acknowledged delivery to an earlier incarnation of its line. The client may receive
@@ -155,7 +158,7 @@ WHERE l.client <> l.ancestor AND d.acked
 --   before, such as a message that bob's session skipped at noon, unless it was in a spool and could still be
 --   delivered.
 -- - 'inactive': the client is not past it, but has left, has expired or was replaced.
--- - 'notified': the client was notified of a gap that covers it.
+-- - 'notified': the client was notified of a gap that covers it, and had not passed any of its entries before.
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
 -- - 'missing': the client is past it, and none of the above explains that.
 WITH unacknowledged AS (
@@ -178,8 +181,9 @@ WITH unacknowledged AS (
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
-        bool_or((u.by_journal OR x.n > p.kept {{ 'OR q.client IS NOT NULL' if any('spools') }})
-            AND x.n <= p.notice_base) AS is_notified,
+        min(if(x.n <= p.notice_base, p.notice_epoch, NULL)) < coalesce(
+            min(if(x.n <= p.kept AND NOT u.by_journal {{ 'AND q.client IS NULL' if any('spools') }},
+                p.notice_epoch, NULL)), {{ NEVER }}) AS is_notified,
         bool_or(x.n <= p.unverified) AS is_unverified, bool_or(x.n <= p.before_move) AS is_passed_before_move
     FROM unacknowledged u
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
