@@ -26,7 +26,7 @@ origin and number.
       |   |                                       |
       |   v                                       v
       |  mismatched_messages <----------------- claims (client, epoch, station, position) --> the warehouse
-      |   '--> losses and duplicates              |
+      |   '--> losses and duplicates              |   '--> differing_stretches: what was not sent
       v                                           v
     sends (client, number) -------------------> causes (client, number) --> links (id, cause) --> the order check
 

@@ -20,7 +20,6 @@ from roamcast.analytics.model.tables import UNDECIDED
 
 RESTS_ON_ABSENCE = frozenset(
     {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
-    | {"not_sent", "sent_other"}
 )
 """The findings that rest on an absence from a log. They are undecided while their host is in doubt."""
 
@@ -162,4 +161,6 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)
+    if finding["kind"] in ("not_sent", "sent_other"):  # only a gap can hide that a message was not owed after all
+        return doubt.cause not in (BELOW_WINDOW, "journal_ahead") and (is_in_time or doubt.affects_day)
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)

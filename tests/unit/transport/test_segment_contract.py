@@ -90,7 +90,8 @@ def test_unknown_columns_and_events_are_skipped() -> None:
     }
     segment = read_segment(HEAD + data_block(plain))
     assert (segment.status, segment.events, segment.names) == ("open", 3, {"ack", "later"})
-    assert {name: list(column) for name, column in segment.columns(ACK).items()} == {
+    assert {name: column and list(column) for name, column in segment.columns(ACK).items()} == {
+        **dict.fromkeys(("span", "count", "digest")),
         "seq": [1],
         "wall": [9],
         "host": [1],

@@ -90,7 +90,13 @@ def test_a_damaged_tail_decodes_or_raises_decode_error(seed: int) -> None:
 
 @pytest.mark.parametrize(
     ("event", "values"),
-    [("order", (1,) * 11), ("order", (1,) * 12), ("session", (1,) * 7), ("ack", (1,) * 5), ("ack", (1 << 63, 0, 0, 0))],
+    [
+        ("order", (1,) * 11),
+        ("order", (1,) * 12),
+        ("session", (1,) * 7),
+        ("ack", (1,) * 8),
+        ("ack", (1 << 63,) + (0,) * 6),
+    ],
 )
 def test_invalid_events_are_refused(event: str, values: tuple[int, ...]) -> None:
     with pytest.raises(struct.error):
@@ -98,6 +104,13 @@ def test_invalid_events_are_refused(event: str, values: tuple[int, ...]) -> None
     with pytest.raises(InvariantError, match="not in delivery_log"):
         pack("nothing", 0, 1, values)
     assert pack(LOST, 0, 1, ())[2] == b""
+
+
+def test_a_stored_ack_without_a_count_is_read() -> None:
+    following = pack("closed", 4, 10, (1, 2, 3))
+    old = struct.pack("<qqBqqqQqq", 1, 3, 0, 3, 9, 7, (1 << 64) - 1, 2, -1)
+    events = decode_tail(old + encode_tail(1, 4, [following])[16:]).events
+    assert events == [pack("ack", 3, 9, (7, (1 << 64) - 1, 2, -1, 0, 0, 0)), following]
 
 
 def test_event_codes_are_stable() -> None:
@@ -134,6 +147,7 @@ def test_event_codes_are_stable() -> None:
         "restated_sub",
         "restated_session",
         "restated",
+        "ack",  # with its count
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"

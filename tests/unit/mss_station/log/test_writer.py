@@ -256,7 +256,7 @@ def test_a_segment_is_signed_by_the_key_that_it_names(rig: LogRig) -> None:
 
 def test_hosts_are_named_before_they_are_mentioned(rig: LogRig) -> None:
     for c in (1, 2):
-        writes = rig.log.stage([Logged(ACK, (7, 1, 1, c))], True, {7: "ann"}.get)
+        writes = rig.log.stage([Logged(ACK, (7, 1, 1, c, 1, 0, 0))], True, {7: "ann"}.get)
         rig._commit(writes)
         rig.log.end_tick(True, True)
     rig.log.close()
