@@ -6,6 +6,7 @@ import argparse
 import sys
 import tempfile
 import traceback
+from collections import Counter
 from collections.abc import Iterable
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
@@ -19,14 +20,22 @@ def _checked(seed: int) -> Outcome:
     try:
         return check_locally(seed)
     except Exception:
-        return Outcome(f"seed {seed}", [traceback.format_exc(limit=-3)])
+        return Outcome([f"seed {seed}"], [traceback.format_exc(limit=-3)])
 
 
-def _show(outcomes: Iterable[Outcome]) -> int:
-    failed = 0
+def _show(outcomes: Iterable[Outcome], record: Path | None) -> int:
+    failed, tally = 0, Counter[str]()
     for outcome in outcomes:
-        print(outcome.summary, *(f"  FAILED: {text}" for text in outcome.failures), sep="\n", flush=True)
+        print(*outcome.summaries, *(f"  FAILED: {text}" for text in outcome.failures), sep="\n", flush=True)
         failed += bool(outcome.failures)
+        tally += outcome.tally
+        if record and outcome.failed:
+            record.mkdir(parents=True, exist_ok=True)
+            outcome.failed.save(record / f"{outcome.failed.seed}.json.xz")
+    for name, count in sorted(tally.items()):
+        print(f"{name} ({count})")
+    if tally["deliveries"]:
+        print(f"{tally['deliveries counted'] / tally['deliveries']:.1%} of the deliveries were counted")
     print(f"{failed} failed")
     return int(bool(failed))
 
@@ -38,13 +47,14 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=1, help="number of seeds (default: 1)")
     parser.add_argument("--jobs", type=int, help="number of processes for the local engine (default: all cores)")
     parser.add_argument("--spark", action="store_true", help="audit signed files on Spark, and compare the engines")
+    parser.add_argument("--record", type=Path, metavar="FOLDER", help="save each history that fails in this folder")
     arguments = parser.parse_args()
     seeds = range(arguments.seed, arguments.seed + arguments.count)
     if not arguments.spark:
         with ProcessPoolExecutor(arguments.jobs) as pool:
-            return _show(pool.map(_checked, seeds))
+            return _show(pool.map(_checked, seeds), arguments.record)
     with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
-        return _show(check_on(engine, seed, Path(folder, str(seed))) for seed in seeds)
+        return _show((check_on(engine, seed, Path(folder, str(seed))) for seed in seeds), arguments.record)
 
 
 if __name__ == "__main__":

@@ -3,83 +3,89 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 from itertools import combinations
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
 from roamcast.middleware.causal_broadcast import CausalDelivery
 from roamcast.middleware.custody.arrival import Arrival
-from roamcast.middleware.model.delivery_log import ORDER
+from roamcast.middleware.delivery.downlink import Downlink, Entries
 from roamcast.middleware.model.host_frames import Msg
-from roamcast.middleware.model.rows import TOPIC_KINDS, Kind, entry, raised
+from roamcast.middleware.model.rows import TOPIC_KINDS, Item, Kind, Row, entry, raised
+from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.stream import pending_entries
 from roamcast.middleware.state.stream_state import StreamState
 from tests.soak.histories.simulation import Client, Days, Entry
+from tests.soak.histories.truth import Harm, Truth
 
 IN_LOGS = ("skip", "repeat", "swap")
 """A session begins after a pending message or before an acknowledged one, or an entry is ordered before its cause."""
 IN_FRAMES = ("skip in a frame", "repeat in a frame", "swap in a frame")
-"""The station logs what is right and sends something else. Only a journal shows that."""
+"""The station logs the right order and builds a wrong frame. Its count shows that."""
+AFTER_COUNT = ("skip after the count", "repeat after the count", "swap after the count")
+"""A frame changes after the station has counted it. Only a journal shows that."""
 
 OF_APPLICATIONS = {Kind.BROADCAST, Kind.MAIL, *TOPIC_KINDS}
 
 
-@dataclass(frozen=True)
-class Harm:
-    """The effect of a fault on an application."""
+class Swap(NamedTuple):
+    """Two entries that a station is to order the wrong way round."""
 
-    client: Client
-    entry: Entry
-    """The message that was skipped, repeated, or overtaken by one of its effects."""
-    place: tuple[int, int]
-    """The (epoch, position) from which an acknowledgement proves the harm."""
+    station: int
+    cause: Entry
+    effect: Entry
+
+
+Target = int | Swap
+"""The index of an opportunity, or for the kind "swap" its entries."""
+
+
+def swaps(truth: Truth) -> list[Swap]:
+    """Return the swaps that would harm a host of a correct history, beginning with the entries closest in time."""
+    received = {(each.client, each.entry): each.place for each in reversed(truth.receipts)}
+    usable = [each for each in truth.receipts if each.entry in truth.entries and each.is_acknowledged]
+    delays = {}
+    for first, second in combinations(usable, 2):
+        if (session := (first.client, first.place[0])) != (second.client, second.place[0]):
+            continue
+        cause, effect = truth.entries[first.entry], truth.entries[second.entry]
+        place = received.get((effect.client, first.entry))
+        is_caused = place is not None and place <= (effect.taken_e, effect.taken_c)
+        if is_caused and {cause.kind, effect.kind} <= OF_APPLICATIONS and session in truth.sessions:
+            station = truth.sessions[session].station
+            if effect.slot not in (station, cause.slot):
+                delays[Swap(station, first.entry, second.entry)] = effect.wall - cause.wall
+    return sorted(delays, key=delays.get)
 
 
 class Fault:
-    """Counts the opportunities for each kind of fault in a run, and takes the one with the given number, if any.
+    """Lists the opportunities for each kind of fault in a run, and takes the one that is the `target`, if any.
 
-    A run is the same with and without a fault until then, so a run without one shows which numbers exist.
+    A run is the same with and without a fault until then, so a run without one shows which targets exist.
     """
 
-    def __init__(self, run: Days, patch: pytest.MonkeyPatch, kind: str = "", number: int = 0) -> None:
-        self.kind = kind
-        self.opportunities: dict[str, int] = defaultdict(int)
-        self._number = number
+    def __init__(self, run: Days, patch: pytest.MonkeyPatch, kind: str = "", target: Target = 0) -> None:
+        self.opportunities: dict[str, list[tuple[Client, int]]] = defaultdict(list)
+        """The client and the epoch of each opportunity."""
+        self._kind = kind
+        self._target = target
         self._run = run
         self._skipped: Harm | None = None
         self._swapped: list[tuple[str, str, str]] = []
         """(host, cause, effect), with the labels of messages that the simulator's checker has found out of order."""
-        self._patch_stations(patch)
+        self._patch_sessions(patch)
+        self._patch_frames(patch)
+        if isinstance(target, Swap):
+            self._patch_order(patch, target)
         if kind:
             self._patch_checker(patch)
-
-    def _patch_stations(self, patch: pytest.MonkeyPatch) -> None:
-        open_session, blocker, send = Arrival._open, CausalDelivery._blocker, StationNode._send_host
-
-        def opening(arrival: Arrival, attempt: Any, start: Any, *more: Any, **options: Any) -> None:
-            if not (start.skips or start.gap):
-                self._skip(arrival.station, attempt, start)
-                self._repeat(arrival.station, attempt, start)
-            open_session(arrival, attempt, start, *more, **options)
-
-        def blocking(causal: CausalDelivery, row: Any) -> Entry | None:
-            found = blocker(causal, row)
-            return None if found and self._lacks_cause(causal, row) and self._takes("swap") else found
-
-        def sending(node: StationNode, channel: Any, frame: Any) -> None:
-            if isinstance(frame, Msg) and (session := node.core.station.channels.get(channel)):
-                frame = replace(frame, entries=next(self._changed(session, frame), frame.entries))
-            send(node, channel, frame)
-
-        patch.setattr(Arrival, "_open", opening)
-        patch.setattr(CausalDelivery, "_blocker", blocking)
-        patch.setattr(StationNode, "_send_host", sending)
 
     def _patch_checker(self, patch: pytest.MonkeyPatch) -> None:
         """Let the run go on after the fault."""
@@ -98,26 +104,39 @@ class Fault:
         patch.setattr(run.checker, "_out_of_order", out_of_order)
         run.trace.listener = listen
 
-    def _takes(self, kind: str) -> bool:
-        """Count an opportunity, and return whether it is the chosen one."""
-        self.opportunities[kind] += 1
-        is_chosen = (kind, self.opportunities[kind]) == (self.kind, self._number)
+    def _takes(self, kind: str, client: Client, epoch: int) -> bool:
+        """Note an opportunity, and return whether it is the chosen one."""
+        is_chosen = (kind, len(self.opportunities[kind])) == (self._kind, self._target)
+        self.opportunities[kind].append((client, epoch))
         self._run.is_faulty |= is_chosen
         return is_chosen
 
-    # ---- faults that the logs show ----
+    # ---- faults in the logged sessions and orders ----
+
+    def _patch_sessions(self, patch: pytest.MonkeyPatch) -> None:
+        open_session = Arrival._open
+
+        def opening(arrival: Arrival, attempt: Any, start: Any, *more: Any, **options: Any) -> None:
+            if not start.skips:  # otherwise the station does not use the base
+                self._skip(arrival.station, attempt, start)
+                self._repeat(arrival.station, attempt, start)
+            open_session(arrival, attempt, start, *more, **options)
+
+        patch.setattr(Arrival, "_open", opening)
 
     def _skip(self, station: Any, attempt: Any, start: Any) -> None:
         record = Record(attempt.host_id, attempt.hello.epoch, StreamState(start.base))
         position, first = next(pending_entries(station, record, 0, with_presence=False), (0, None))
-        if first is not None and self._takes("skip"):
+        if first is not None and self._takes("skip", attempt.host_id, attempt.hello.epoch):
             start.base = raised(start.base, (0,) * first.slot + (first.n,))
-            self._skipped = Harm(attempt.host_id, (first.slot, first.n), (attempt.hello.epoch, position))
+            self._skipped = Harm(self._kind, attempt.host_id, (first.slot, first.n), (attempt.hello.epoch, position))
 
     def _repeat(self, station: Any, attempt: Any, start: Any) -> None:
         receipts = reversed(self._run.applications.receipts)
         last = next((each.entry for each in receipts if each.client == attempt.host_id and each.is_acknowledged), None)
-        if last is None or not (station.table.find(*last) or station.queues.entries) or not self._takes("repeat"):
+        if last is None or not (station.table.find(*last) or station.queues.entries):
+            return
+        if not self._takes("repeat", attempt.host_id, attempt.hello.epoch):
             return
 
         def lowered(vector: Any) -> Any:
@@ -127,34 +146,72 @@ class Fault:
         start.base = lowered(start.base)
         station.registry.put(replace(state, floor=lowered(state.floor), own_floor=lowered(state.own_floor)))
 
-    def _lacks_cause(self, causal: CausalDelivery, row: Any) -> bool:
-        """Return whether the station has yet to order a message that the entry's sender had received."""
-        delivered = causal.table.vector("delivered")
-        return row.kind in OF_APPLICATIONS and any(
-            each.client == (row.host, row.incarnation)
-            and each.place <= row.sender_cursor
-            and each.entry[1] > entry(delivered, each.entry[0])
-            for each in self._run.applications.receipts
-        )
+    def _patch_order(self, patch: pytest.MonkeyPatch, swap: Swap) -> None:
+        """Let the cause wait for its effect, and let nothing wait for the cause's origin meanwhile."""
+        blocker = CausalDelivery._blocker
+
+        def blocking(causal: CausalDelivery, row: Row) -> Entry | None:
+            if causal.own != swap.station or entry(causal.table.vector("delivered"), swap.effect[0]) >= swap.effect[1]:
+                return blocker(causal, row)
+            if (row.slot, row.n) == swap.cause:
+                self._run.is_faulty = True
+                return swap.effect
+            stamp = tuple((slot, min(n, swap.cause[1] - 1) if slot == swap.cause[0] else n) for slot, n in row.stamp)
+            self._run.is_faulty |= stamp != tuple(row.stamp)
+            return blocker(causal, replace(row, stamp=stamp))
+
+        patch.setattr(CausalDelivery, "_blocker", blocking)
 
     # ---- faults in frames ----
 
-    def _changed(self, session: Any, frame: Msg) -> Iterator[tuple[Any, ...]]:
-        """Yield the entries of the frame with the fault, if one of its opportunities is the chosen one."""
-        entries = frame.entries
-        usable = [index for index, (at, item) in enumerate(entries) if at > 0 and item.kind in OF_APPLICATIONS]
+    def _patch_frames(self, patch: pytest.MonkeyPatch) -> None:
+        emit, send = Downlink._emit, StationNode._send_host
+
+        def emitting(downlink: Downlink, channels: Sequence[Any], prev: int, last: int, entries: Entries) -> None:
+            station = downlink.station
+            load = self._run.stations[station.own]._load
+            items = [decode_item(each.item or load(each.slot, each.n)) for _, each in entries]
+            for channel in channels:
+                changed = self._changed(IN_FRAMES, station.channels[channel], last, entries, items)
+                if changed is not None:
+                    emit(downlink, [channel], prev, last, changed)
+                    channels = [other for other in channels if other != channel]
+            emit(downlink, channels, prev, last, entries)
+
+        def sending(node: StationNode, channel: Any, frame: Any) -> None:
+            if isinstance(frame, Msg) and (session := node.core.station.channels.get(channel)):
+                items = [item for _, item in frame.entries]
+                changed = self._changed(AFTER_COUNT, session, frame.last, list(frame.entries), items)
+                frame = frame if changed is None else replace(frame, entries=tuple(changed))
+            send(node, channel, frame)
+
+        patch.setattr(Downlink, "_emit", emitting)
+        patch.setattr(StationNode, "_send_host", sending)
+
+    def _changed(self, kinds: Sequence[str], session: Any, last: int, entries: list, items: list[Item]) -> list | None:
+        """Return the entries of a frame with the fault, if one of its opportunities is the chosen one.
+
+        A retained message that comes with a SUB shares its position. No log has it, so it is left alone.
+        """
+        skips, repeats, swaps = (partial(self._takes, kind, session.host_id, session.epoch) for kind in kinds)
+        positions = [*(position for position, _ in entries), last + 1]
+        usable = [
+            index
+            for index, item in enumerate(items)
+            if item.kind in OF_APPLICATIONS and positions[index] > 0 and positions[index] != positions[index - 1]
+        ]
         for index in usable:
             position, item = entries[index]
-            if self._takes("skip in a frame"):
-                self._skipped = Harm(session.host_id, (item.slot, item.n), (session.epoch, position))
-                yield entries[:index] + entries[index + 1 :]
-            has_room = position + 1 < min([frame.last + 1, *(at for at, _ in entries[index + 1 :])])
-            if has_room and self._takes("repeat in a frame"):
-                yield (*entries[: index + 1], (position + 1, item), *entries[index + 1 :])
+            if skips():
+                self._skipped = Harm(self._kind, session.host_id, (item.slot, item.n), (session.epoch, position))
+                return entries[:index] + entries[index + 1 :]
+            if position + 1 < positions[index + 1] and repeats():
+                return [*entries[: index + 1], (position + 1, item), *entries[index + 1 :]]
         for one, other in combinations(usable[:8], 2):
-            if self._precedes(entries[one][1], entries[other][1]) and self._takes("swap in a frame"):
+            if self._precedes(items[one], items[other]) and swaps():
                 swapped = {one: entries[other][1], other: entries[one][1]}
-                yield tuple((at, swapped.get(index, item)) for index, (at, item) in enumerate(entries))
+                return [(at, swapped.get(index, item)) for index, (at, item) in enumerate(entries)]
+        return None
 
     def _precedes(self, *items: Any) -> bool:
         cause, effect = (self._run.checker.by_label.get(item.body.partition(b" ")[0].decode()) for item in items)
@@ -162,25 +219,25 @@ class Fault:
 
     # ---- the result ----
 
-    def harm(self) -> Harm | None:
+    def harm(self, truth: Truth) -> Harm | None:
         """Return the harm to an application, judged by what it has received and acknowledged."""
         if self._skipped is not None:
-            return self._skipped if self._was_never_received(self._skipped) else None
-        acknowledged = [each for each in self._run.applications.receipts if each.is_acknowledged]
-        if self.kind.startswith("repeat"):
+            return self._skipped if _was_never_received(truth, self._skipped) else None
+        acknowledged = [each for each in truth.receipts if each.is_acknowledged]
+        if self._kind.startswith("repeat"):
             first = {(each.client, each.entry): each for each in reversed(acknowledged)}
             again = (each for each in acknowledged if first[each.client, each.entry] is not each)
-            return next((Harm(each.client, each.entry, each.place) for each in again), None)
+            return next((Harm(self._kind, each.client, each.entry, each.place) for each in again), None)
         numbers = {host.name: host.number for host in self._run.hosts}
         for host, cause, effect in self._swapped:
             own = [each for each in acknowledged if each.client[0] == numbers[host] and each.label in (cause, effect)]
             if [each.label for each in own] == [effect, cause] and own[0].client == own[1].client:
-                return Harm(own[1].client, own[1].entry, own[1].place)
+                return Harm(self._kind, own[1].client, own[1].entry, own[1].place)
         return None
 
-    def _was_never_received(self, skipped: Harm) -> bool:
-        """Return whether no device of the host has got the message, under any of its ids."""
-        logged = (event.values for node in self._run.stations.values() for _, event in node.log if event.event == ORDER)
-        messages = {values[1:3]: values[4:7] for values in logged if values[3] in OF_APPLICATIONS}
-        own = (each for each in self._run.applications.receipts if each.client[0] == skipped.client[0])
-        return skipped.entry in messages and messages[skipped.entry] not in {messages.get(each.entry) for each in own}
+
+def _was_never_received(truth: Truth, skipped: Harm) -> bool:
+    """Return whether no device of the host has got the message, under any of its ids."""
+    logged = truth.entries.get(skipped.entry)
+    received = {truth.message(each.entry) for each in truth.receipts if each.client[0] == skipped.client[0]}
+    return logged is not None and logged.kind in OF_APPLICATIONS and truth.message(skipped.entry) not in received

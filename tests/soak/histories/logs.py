@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from roamcast.analytics.model.days import DAY, day_of
-from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import CLOSED, EVENTS, HOST
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.nodes.station import WALL_ZERO
 from tests.soak.histories.simulation import SKEW_MAX, Days
+from tests.soak.histories.truth import SEGMENT_TIME, File
 from tests.unit.analytics import audit_events
 from tests.unit.analytics.simulated import FIRST_DAY
 from tests.unit.analytics.simulated_journals import Folders
@@ -73,26 +73,35 @@ def station_rows(run: Days, calendar: Calendar) -> dict[int, list[audit_events.R
     return dict(logs)
 
 
-def station_segments(run: Days, calendar: Calendar, logs: dict[int, list[audit_events.Row]]) -> Iterator[Segment]:
+def station_files(seed: int, run: Days, calendar: Calendar) -> list[File]:
+    """Return the stations' segments. The last ones of lost stations often never arrive, and sometimes another."""
+    files = list(_written(run, calendar, station_rows(run, calendar)))
+    rng = stream(seed, "missing segments")
+    lacks_ends, lacks_another, number = rng.random() < 0.6, rng.random() < 0.15, rng.randint(1, 6)
+    another = rng.randint(1, run.options.stations), number
+    last = {file.station: file.header["seq"] for file in files if file.rows}
+    for file in files:
+        is_end = file.station in run.group.lost and file.header["seq"] >= last[file.station]
+        file.is_missing = (lacks_ends and is_end) or (lacks_another and (file.station, file.header["seq"]) == another)
+    return files
+
+
+def _written(run: Days, calendar: Calendar, logs: dict[int, list[audit_events.Row]]) -> Iterator[File]:
     """Yield two segments per station and day, which meet at noon. A lost station's log reaches to its removal."""
     named = names(run)
     for slot, rows in logs.items():
         removals = (row[0] for other in logs.values() for row in other if row[1] == CLOSED and row[2][:2] == [slot, 0])
         end = max([rows[-1][0], *removals]) if run.stations[slot].ended else calendar.end - 1
-        previous, half = b"", DAY // 2
-        for seq, part in enumerate(range(rows[0][0] // half, end // half + 1), 1):
-            events = [row for row in rows if row[0] // half == part]
+        for seq, part in enumerate(range(rows[0][0] // SEGMENT_TIME, end // SEGMENT_TIME + 1), 1):
+            events = [row for row in rows if row[0] // SEGMENT_TIME == part]
             hosts = {
                 values[list(EVENTS[event]).index("host")]: 0 for _, event, values in events if "host" in EVENTS[event]
             }
             events[:0] = [(events[0][0], HOST, (host, named[host])) for host in hosts if host in named]
-            header = {"slot": slot, "id": f"s{slot}", "seq": seq, "prev": previous, "opened": part * half}
-            segment = audit_events.segment(events, header)
-            segment.closed, previous = (part + 1) * half, segment.end
-            yield segment
+            yield File({"slot": slot, "id": f"s{slot}", "seq": seq, "opened": part * SEGMENT_TIME}, events)
 
 
-def journal_segments(run: Days, calendar: Calendar, folders: Folders) -> Iterator[Segment]:
+def journal_files(run: Days, calendar: Calendar, folders: Folders) -> Iterator[File]:
     """Yield a segment per run of an agent and day. The last one of a process that was killed has no end."""
     named = {host.name: names(run)[host.number] for host in run.hosts}
     seqs: dict[tuple[str, int], int] = defaultdict(int)
@@ -110,4 +119,4 @@ def journal_segments(run: Days, calendar: Calendar, folders: Folders) -> Iterato
                 "opened": part[0][0] if part else calendar.time(folders.opened[key] - WALL_ZERO),
             }
             is_closed = key in folders.whole or part is not parts[-1]
-            yield audit_events.segment(part, header, "unsigned" if is_closed else "open")
+            yield File(header, part, "unsigned" if is_closed else "open")

@@ -19,6 +19,8 @@ Client = tuple[int, int]
 """(host number, incarnation)"""
 Entry = tuple[int, int]
 """(slot, n)"""
+Place = tuple[int, int]
+"""(epoch, position)"""
 
 SKEW_MAX = 20 * MS
 
@@ -67,8 +69,7 @@ class Receipt:
     client: Client
     entry: Entry
     label: str
-    place: tuple[int, int]
-    """(epoch, position)"""
+    place: Place
     time: int
     is_acknowledged: bool = False
 

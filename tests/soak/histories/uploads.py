@@ -9,16 +9,17 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from roamcast.analytics.ingest.reading import decode
 from roamcast.transport.segment.format import SegmentHeader, key_id
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text
-from tests.soak.histories.history import History
+from tests.soak.histories.truth import Truth
 from tests.unit.analytics.segment_files import encoded
 
 
-def upload(history: History, logs: Path) -> None:
-    secrets = {slot: Ed25519PrivateKey.from_private_bytes(bytes([slot]) * 32) for slot in history.events}
+def upload(truth: Truth, logs: Path) -> None:
+    slots = sorted({file.station for file in truth.files} - {0})
+    secrets = {slot: Ed25519PrivateKey.from_private_bytes(bytes([slot]) * 32) for slot in slots}
     publics = {slot: secret.public_key().public_bytes_raw() for slot, secret in secrets.items()}
     keys = tuple(StationKeys(f"s{slot}", slot, (public.hex(),)) for slot, public in publics.items())
     ends: dict[Path, bytes] = {}
-    for segment in [*history.written, *(each for each in history.segments if not each.is_station)]:
+    for segment, file in zip(truth.segments, truth.files, strict=True):
         fields = {name: value for name, value in segment.header.items() if name not in ("schema", "prev")}
         if slot := segment.station:
             folder = logs / "g" / f"s{slot}-{fields['generation']:016x}"
@@ -32,5 +33,5 @@ def upload(history: History, logs: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         if slot:
             (folder / "keys.json").write_text(keys_text(KeysFile("g", f"s{slot}", 5, keys, {})))
-        if not any(segment is each for each in history.missing):
+        if not file.is_missing:
             (folder / f"{header.seq:08}.rclog").write_bytes(data)

@@ -1,0 +1,180 @@
+"""All that has happened in one history, as plain data that neither the audit nor the simulator is needed to read."""
+
+from __future__ import annotations
+
+import json
+import lzma
+from collections import defaultdict
+from dataclasses import asdict, dataclass
+from functools import cached_property
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.evidence import Segment
+from roamcast.middleware.model.delivery_log import ACK, CLOSED, ENDED, EVENTS, GIVEN, ORDER, SESSION
+from roamcast.middleware.model.rows import STATION_KINDS, Kind, wildcard_of
+from tests.soak.histories.simulation import Client, Entry, Place, Receipt
+from tests.unit.analytics import audit_events
+
+SEGMENT_TIME = DAY // 2
+SENT_KINDS = set(Kind) - STATION_KINDS - {Kind.REFUSED}
+
+
+@dataclass(frozen=True)
+class Harm:
+    """The effect of a planted fault on an application."""
+
+    kind: str
+    client: Client
+    entry: Entry
+    """The message that was skipped, repeated, or overtaken by one of its effects."""
+    place: Place
+    """The place from which an acknowledgement proves the harm."""
+
+
+@dataclass
+class File:
+    """One segment of a station's log or of a journal."""
+
+    header: dict[str, Any]
+    rows: list[audit_events.Row]
+    status: str = "closed"
+    is_missing: bool = False
+    """Whether the audit never gets it."""
+
+    @property
+    def station(self) -> int:
+        """The slot of its station, or 0 for a journal."""
+        return self.header.get("slot", 0)
+
+
+class Event(SimpleNamespace):
+    """The columns of a logged event, with its `wall`, its `station` and its `file`."""
+
+    @property
+    def client(self) -> Client:
+        return self.host, self.incarnation
+
+
+@dataclass
+class Truth:
+    """All that was logged, including what the audit does not get, and all that the applications received."""
+
+    seed: int
+    days: list[str]
+    files: list[File]
+    receipts: list[Receipt]
+    harm: Harm | None = None
+
+    def save(self, path: Path) -> None:
+        path.write_bytes(lzma.compress(json.dumps(asdict(self)).encode()))
+
+    @classmethod
+    def load(cls, path: Path) -> Truth:
+        def with_tuples(fields: dict[str, Any]) -> dict[str, Any]:
+            return fields | {name: tuple(fields[name]) for name in ("client", "entry", "place")}
+
+        saved = json.loads(lzma.decompress(path.read_bytes()))
+        files = [File(**each) for each in saved["files"]]
+        receipts = [Receipt(**with_tuples(each)) for each in saved["receipts"]]
+        return cls(saved["seed"], saved["days"], files, receipts, saved["harm"] and Harm(**with_tuples(saved["harm"])))
+
+    # ---- logs ----
+
+    @cached_property
+    def segments(self) -> list[Segment]:
+        """The segment of each file."""
+        segments, ends = [], defaultdict(bytes)
+        for file in self.files:
+            chain = {"prev": ends[file.station]} if file.station else {}
+            segments.append(segment := audit_events.segment(file.rows, file.header | chain, file.status))
+            if file.station:
+                segment.closed, ends[file.station] = file.header["opened"] + SEGMENT_TIME, segment.end
+        return segments
+
+    @property
+    def uploaded(self) -> list[Segment]:
+        """The audit's input."""
+        return [segment for segment, file in zip(self.segments, self.files, strict=True) if not file.is_missing]
+
+    @cached_property
+    def events(self) -> dict[str, list[Event]]:
+        """The events of each kind, by time. Those of a recorded history may lack newer columns."""
+        events = defaultdict(list)
+        rows = ((*row, file) for file in self.files for row in file.rows)
+        for wall, name, values, file in sorted(rows, key=lambda row: row[0]):
+            columns = dict(zip(EVENTS[name], values, strict=False))
+            events[name].append(Event(wall=wall, station=file.station, file=file, **columns))
+        return events
+
+    @cached_property
+    def lost(self) -> dict[int, int]:
+        """For each lost station, the time at which the last of the others logged its removal."""
+        return {each.slot: each.wall for each in self.events[CLOSED] if not each.heir}
+
+    # ---- messages ----
+
+    @cached_property
+    def entries(self) -> dict[Entry, Event]:
+        """The first `order` event of each entry."""
+        return {(each.slot, each.n): each for each in reversed(self.events[ORDER])}
+
+    @cached_property
+    def _messages(self) -> dict[Entry, Entry]:
+        sent = {entry: (each.client, each.number) for entry, each in self.entries.items() if each.kind in SENT_KINDS}
+        lowest = {key: entry for entry, key in sorted(sent.items(), reverse=True)}
+        return {entry: lowest[key] for entry, key in sent.items()}
+
+    def message(self, entry: Entry) -> Entry:
+        """Return the id of an entry's message. That of a resent message is the lowest of all its entries."""
+        return self._messages.get(entry, entry)
+
+    # ---- sessions ----
+
+    @cached_property
+    def sessions(self) -> dict[tuple[Client, int], Event]:
+        """The `session` event of each client and epoch."""
+        return {(each.client, each.e): each for each in self.events[SESSION]}
+
+    def has_gap_notice(self, client: Client, epoch: int) -> bool:
+        return (client, epoch) in self.sessions and bool(self.sessions[client, epoch].gap)
+
+    def acknowledgement(self, client: Client, place: Place) -> Event | None:
+        """Return the first event by which the client has come so far. A session reports where the last one ended."""
+        reports = [each for each in self.events[ACK] if each.e == place[0]]
+        reports += [each for each in self.events[SESSION] if each.le == place[0]]
+        own = (each for each in reports if each.client == client and each.c >= place[1])
+        return min(own, key=lambda each: each.wall, default=None)
+
+    def count_of(self, client: Client, place: Place) -> Event | None:
+        """Return the `ack` event whose count covers a place."""
+        own = (each for each in self.events[ACK] if (each.client, each.e) == (client, place[0]))
+        return next((each for each in own if each.c - getattr(each, "span", 0) < place[1] <= each.c), None)
+
+    def is_in_journal(self, client: Client, place: Place) -> bool:
+        """Return whether one segment of the client's journal has deliveries on both sides of a place."""
+        journals = (file for file in self.files if file.header.get("incarnation") == client[1])
+        places = ([tuple(values[:2]) for _, event, values in file.rows if event == GIVEN] for file in journals)
+        return any(each and min(each) < place <= max(each) for each in places)
+
+    # ---- subscriptions ----
+
+    @cached_property
+    def _contested(self) -> set[Entry]:
+        subs, refusals = (
+            {self.message(entry) for entry, each in self.entries.items() if each.kind == kind}
+            for kind in (Kind.SUB, Kind.NOSUB)
+        )
+        return subs & refusals
+
+    def why_not_owed(self, delivery: Receipt | Harm) -> str | None:
+        """Return the reason for which a delivery's subscription was not certain to be in force, if there is one."""
+        topic, (epoch, position) = self.entries[delivery.entry].addressee, delivery.place
+        own = (end for end in self.events[ENDED] if end.client == delivery.client)
+        ends = [end for end in own if end.topic in (topic, wildcard_of(topic))]
+        if any(end.e == epoch and end.c < position <= end.last for end in ends):
+            return "in flight at the end of its subscription"
+        entries = [delivery.entry, *((end.slot, end.n) for end in ends if delivery.place <= (end.e, end.last))]
+        return "contested subscription" if self._contested.intersection(map(self.message, entries)) else None

@@ -1,0 +1,155 @@
+"""The rule that each undecided finding needs a cause which the truth shows for its host or station on its night."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from roamcast.analytics.model.ids import NEVER
+from roamcast.analytics.model.options import MARGIN
+from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.middleware.model.delivery_log import (
+    ACK,
+    ENROLLED,
+    HANDOFF,
+    MEMBER,
+    ORDER,
+    PLACE_SHIFT,
+    RESTATED,
+    SESSION,
+    place,
+)
+from roamcast.middleware.model.rows import entry as component
+from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
+from tests.soak.histories.truth import Event, Truth
+
+PLANTED = "the count shows the planted repeat"
+
+
+class Gap(NamedTuple):
+    """The time for which the audit lacks a station's log."""
+
+    station: int
+    begin: int
+    end: int
+
+
+def undecided_findings(audits: Audits) -> Iterator[Objection]:
+    for result in audits.results:
+        for row in result.of_severity(UNDECIDED):
+            yield objection_to(row, result, "undecided", cause_of(row, result, audits.truth))
+
+
+def cause_of(row: Finding, result: Result, truth: Truth) -> str | None:
+    """Return the name of what justifies an undecided finding, if anything does."""
+    if row["kind"] == "state_repaired":
+        return None
+    night = _Night(truth, *result.period)
+    return next(night.causes_for_host(row) if row["number"] else night.causes_for_station(row), None)
+
+
+def _gaps(truth: Truth) -> Iterator[Gap]:
+    """Yield the gaps. One lasts until its station's next restatement, or until that station is declared lost."""
+    for file in truth.files:
+        if file.is_missing:
+            begin = file.header["opened"]
+            own = (each for each in truth.events[RESTATED] if each.station == file.station and not each.file.is_missing)
+            repairs = (each.wall for each in own if each.wall > begin)
+            yield Gap(file.station, begin, truth.lost.get(file.station) or next(repairs, NEVER))
+    for station in truth.lost.keys() - {file.station for file in truth.files}:
+        yield Gap(station, 0, truth.lost[station])
+
+
+@dataclass
+class _Night:
+    """The truth about the period of one run of the audit."""
+
+    truth: Truth
+    since: int
+    until: int
+
+    def causes_for_station(self, row: Finding) -> Iterator[str]:
+        if any(gap.station == row["station"] and self._is_open(gap) for gap in _gaps(self.truth)):
+            yield "the station's log has a gap"
+        if row["kind"] == "origin_log_missing" and self._is_ordered_later(row["slot"], row["n"]):
+            yield "the station orders its own entry on a later day than its peers"
+
+    def causes_for_host(self, row: Finding) -> Iterator[str]:
+        host, harm = row["number"], self.truth.harm
+        for gap in _gaps(self.truth):
+            if self._is_open(gap) and self._has_visited(host, gap):
+                yield "the host was at a station whose log has a gap"
+            if self._is_open(gap) and self._has_new_device(host):
+                yield "a gap may hide a session of the host's earlier device"
+            if gap.end < self.since and self._catches_up(host, gap):
+                yield "the host catches up on the time of an earlier gap"
+        if row["kind"] == "below_window" and self._begins_before_earlier_device(host):
+            yield "a new device begins before what the old one acknowledged on an earlier day"
+        if row["kind"] == "below_window" and self._outlives_its_backlog(host):
+            yield "the host continues without a notice after its expiry or departure"
+        if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
+            yield PLANTED
+
+    def _is_open(self, gap: Gap) -> bool:
+        return gap.begin < self.until and self.since <= gap.end
+
+    def _events(self, name: str, host: int) -> list[Event]:
+        """Return a host's events up to the end of the night."""
+        return [each for each in self.truth.events[name] if each.host == host and each.wall < self.until]
+
+    def _holds_repeat(self, row: Finding) -> bool:
+        """Return whether a finding's range has a planted repeat. A base that is too low affects its whole session."""
+        harm = self.truth.harm
+        if harm.kind == "repeat":
+            return row["place"] >> PLACE_SHIFT == harm.place[0]
+        return harm.kind == "repeat in a frame" and row["other_place"] <= place(*harm.place) <= row["place"]
+
+    def _is_ordered_later(self, slot: int, n: int) -> bool:
+        own = (each for each in self.truth.events[ORDER] if (each.station, each.slot, each.n) == (slot, slot, n))
+        return all(each.wall >= self.until for each in own)
+
+    def _has_visited(self, host: int, gap: Gap) -> bool:
+        """Return whether the host had a session at the station, was handed off to it, or was only enrolled there."""
+        sessions = self._events(SESSION, host)
+        visits = [(each.station, each.wall) for each in sessions]
+        visits += [(each.slot, each.wall) for each in self._events(HANDOFF, host)]
+        if all(each.file.is_missing for each in sessions):
+            visits.append((host >> 32, 0))
+        return any(station == gap.station and wall <= gap.end for station, wall in visits)
+
+    def _has_new_device(self, host: int) -> bool:
+        return len({each.incarnation for name in (SESSION, ORDER) for each in self._events(name, host)} - {0}) > 1
+
+    def _catches_up(self, host: int, gap: Gap) -> bool:
+        """Return whether the host is active tonight, and had not acknowledged all that was sent up to the gap's end."""
+        reached = {each.station: each.c for each in self._events(ACK, host) if each.wall < self.since and each.c > 0}
+        old = (each for each in self.truth.events[ORDER] if each.hlc <= gap.end + MARGIN)
+        ends = {each.station: each.position for each in old}
+        was_past = any(reached[slot] >= ends.get(slot, 0) for slot in reached.keys() - self.truth.lost.keys())
+        return not was_past and self._is_active(host)
+
+    def _is_active(self, host: int) -> bool:
+        return any(each.wall >= self.since for name in (ACK, SESSION) for each in self._events(name, host))
+
+    def _current_sessions(self, host: int) -> list[Event]:
+        """Return the host's sessions that begin or advance tonight."""
+        active = {(each.client, each.e) for each in self._events(ACK, host) if each.wall >= self.since}
+        sessions = self._events(SESSION, host)
+        return [each for each in sessions if each.wall >= self.since or (each.client, each.e) in active]
+
+    def _begins_before_earlier_device(self, host: int) -> bool:
+        return any(
+            each.client != session.client and each.entry[1] > component(session.base, each.entry[0])
+            for each in self.truth.receipts
+            if each.client[0] == host
+            if (ack := self.truth.acknowledgement(each.client, each.place)) and ack.wall < self.since
+            for session in self._current_sessions(host)
+        )
+
+    def _outlives_its_backlog(self, host: int) -> bool:
+        ends = [each.wall for each in self._events(MEMBER, host) if each.what != ENROLLED and each.wall < self.since]
+        notices = [each.wall for each in self._events(SESSION, host) if each.gap]
+        return bool(ends) and any(
+            not any(ends[-1] < wall <= session.wall for wall in notices) for session in self._current_sessions(host)
+        )
