@@ -8,10 +8,25 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.doubts import LOG_LOST, Doubt
-from roamcast.analytics.report.formatting import count, counted, shown
+from roamcast.analytics.report.formatting import count, counted, listed, shown
 from roamcast.analytics.report.names import Names
 
 LISTED_MAX = 100
+
+INFERRED = {
+    "older_station": "from a station before version 0.6.0",
+    "no_count": "without a logged count (as after a crash or failover)",
+    "subscription_ended": "acknowledged around the end of a subscription",
+    "subscription_contested": "acknowledged during a contested subscription",
+    "mismatch": "in a stretch whose count or hash differs",
+}
+"""The reasons for which no station's count confirms a delivery, with their words."""
+
+OPTIONAL = {
+    "subscription_ended": "in flight when a subscription ended",
+    "subscription_contested": "on a subscription that one station accepted and another refused",
+}
+"""The reasons for which a host may or may not have received a topic message, with their words."""
 
 
 def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
@@ -29,9 +44,13 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
     # Several gaps may leave the same message in doubt, but only one of them counts it.
     unchecked_deliveries = sum(doubt.deliveries for doubt in doubts if doubt.affects_day)
+    inferred = _by_reason(report, "inferred_counts", INFERRED)
     content = {
         "hosts": {"checked": report.hosts.num_rows - len(unchecked), "unchecked": len(unchecked)},
         "deliveries": {"checked": deliveries, "unchecked": unchecked_deliveries},
+        "counted": deliveries - sum(inferred.values()),
+        "inferred": inferred,
+        "optional": _by_reason(report, "optional_counts", OPTIONAL),
         "unchecked_hosts": [shown(name) for name in unchecked[:LISTED_MAX]],
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
@@ -49,6 +68,10 @@ def describe(entry: Mapping[str, Any]) -> str:
     return f"{entry['witness']} ({'; '.join(notes)})" if notes else str(entry["witness"])
 
 
+def _by_reason(report: Report, query: str, reasons: Mapping[str, str]) -> dict[str, int]:
+    return dict.fromkeys(reasons, 0) | {row["reason"]: row["count"] for row in report.workspace.fetch(query)}
+
+
 def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
     host = shown(names.hosts.get(doubt.host, f"#{doubt.host}")) if doubt.host else ""
     return {
@@ -64,16 +87,31 @@ def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
     }
 
 
+def _reasons(numbers: Mapping[str, int], words: Mapping[str, str]) -> str:
+    return listed([f"{count(number)} {words[reason]}" for reason, number in numbers.items() if number])
+
+
+def _about_deliveries(content: Mapping[str, Any]) -> str:
+    text = "The logs show no deliveries."
+    if total := content["deliveries"]["checked"]:
+        part = f"{count(content['counted'])} of {counted(total, 'delivery', 'deliveries')}"
+        text = f"The stations' counts of what they sent confirm {part}."
+    if inferred := _reasons(content["inferred"], INFERRED):
+        text += f" The rest are only inferred from acknowledgements: {inferred}."
+    if optional := _reasons(content["optional"], OPTIONAL):
+        text += f" Optional deliveries may or may not have happened: {optional}."
+    return text
+
+
 def _sentence(content: Mapping[str, Any], gaps: list[Doubt]) -> str:
     hosts, deliveries = content["hosts"], content["deliveries"]
-    text = (
-        f"{count(hosts['checked'])} of {counted(sum(hosts.values()), 'host')} and "
-        f"{counted(deliveries['checked'], 'delivery', 'deliveries')} were checked."
-    )
+    text = _about_deliveries(content)
     if hosts["unchecked"]:
-        text += f" {counted(hosts['unchecked'], 'host')} could not be checked in full"
+        text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full"
         more = counted(deliveries["unchecked"], "further delivery", "further deliveries")
         text += f", which leaves {more} in doubt." if deliveries["unchecked"] else "."
+    elif hosts["checked"]:
+        text += f" {counted(hosts['checked'], 'host was', 'hosts were')} checked."
     if any(gap.affects_day for gap in gaps):
         text += " The missing logs may hold other hosts and deliveries."
     if earlier := sum(not gap.affects_day for gap in gaps):

@@ -229,15 +229,31 @@ def _sentence(content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], nam
     if counts["expired"]:
         traffic += f"; {counted(counts['expired'], 'delivery', 'deliveries')} expired"
     if content["verdict"] == CLEAN:
+        optional = sum(content["coverage"]["optional"].values())
+        if optional:
+            traffic += f"; {counted(optional, 'optional delivery was', 'optional deliveries were')} not checked"
         if discarded:
-            return f"{when} the stations discarded {discarded}. No guarantee was broken: {traffic}."
-        if not (counts["deliveries"] or counts["expired"] or sent):
+            return f"{when} the stations discarded {discarded}. No violation was found: {traffic}."
+        if not (counts["deliveries"] or counts["expired"] or sent or optional):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
-        return f"{when} nothing was lost, doubled or out of order: {traffic}."
+        return f"{when} {_assurance(content['coverage'])}: {traffic}."
     also = f" The stations also discarded {discarded}." if discarded else ""
     if content["verdict"] == VIOLATED:
         return _violated(when, content, rows, names) + also
     return f"{when} no violation was found, but the evidence is incomplete: {_why(content)}.{also}"
+
+
+def _assurance(covered: Mapping[str, Any]) -> str:
+    """Return the claim of a clean verdict. Only a station's count shows that it has left nothing out."""
+    inferred = sum(covered["inferred"].values())
+    if not covered["counted"]:
+        return "no violation was found" + (", but all deliveries are only inferred" if inferred else "")
+    text = "nothing was lost, doubled or out of order"
+    if inferred or any(covered["optional"].values()):
+        text += f" in {counted(covered['counted'], 'counted delivery', 'counted deliveries')}"
+    if inferred:
+        text += f", and no violation was found in {counted(inferred, 'inferred one')}"
+    return text
 
 
 def _violated(when: str, content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
@@ -305,7 +321,10 @@ def describe_evidence(report: Report) -> dict[str, Any]:
         f"The stations' logs; {journals:,} of {counted(hosts, 'host')} {'has' if journals == 1 else 'have'} a journal."
     )
     if journals < hosts:
-        text += " Only a journal shows a message that is lost, doubled or swapped between a station and an application."
+        text += (
+            " Only a journal shows a message that is lost, doubled or swapped after its station has counted it, or "
+            "among inferred deliveries."
+        )
         if report.workspace.any("deadlines"):
             text += " Without one, a message counts as expired if it was acknowledged after its lifetime."
     text += " No log shows whether a station took a sender's ttl correctly."

@@ -29,6 +29,12 @@ SELECT o.*, x.kind, x.scope, x.target, d.n IS NOT NULL AS is_duplicate
 FROM {{ ref('stored_orders') }} o JOIN {{ ref('chosen_entries') }} x USING (slot, n)
 LEFT JOIN {{ ref('stored_duplicates') }} d USING (station, slot, n)
 
+-- view stored_omissions
+-- One row for each place at which a finding shows that the station left a message out. The host has acknowledged that
+-- position without receiving the message.
+SELECT client, {{ epoch_of('place') }} AS epoch, {{ position_of('place') }} AS position
+FROM {{ ref('stored_findings') }} WHERE kind = 'not_sent' AND slot > 0
+
 -- query message_entries
 -- One row for each entry of the message, oldest first.
 SELECT * FROM {{ ref('chosen_entries') }} ORDER BY wall, slot, n
@@ -53,6 +59,7 @@ WITH delivered AS (
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given)
 SELECT c.name, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall
 FROM delivered d
+ANTI JOIN {{ ref('stored_omissions') }} USING (client, epoch, position)
 JOIN {{ ref('stored_clients') }} c ON c.client = d.client
 LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
 GROUP BY ALL
@@ -128,7 +135,8 @@ its_deliveries AS (
     FROM {{ pairs('its_sessions', 'spool') }} s
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given),
 its_latest AS (
-    SELECT *, count(*) OVER () AS total FROM its_deliveries
+    SELECT *, count(*) OVER () AS total
+    FROM its_deliveries ANTI JOIN {{ ref('stored_omissions') }} USING (client, epoch, position)
     ORDER BY client DESC, epoch DESC, position DESC LIMIT {{ limit }}),
 its_timed AS (
     SELECT d.client, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,

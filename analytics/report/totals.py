@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, fields
 from typing import Any
 
 from roamcast.analytics.model.tables import UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import EXIT_CODES
+from roamcast.analytics.report.coverage import INFERRED, OPTIONAL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,14 +31,25 @@ class Totals:
     discarded: int | None = None
     online_latency_p50_us: int | None = None
     online_latency_p99_us: int | None = None
-    """The reports of releases up to 0.4.0 lack the last three."""
+    """The reports of releases up to 0.4.0 lack the last three, and those up to 0.5.0 the following ones."""
+    counted: int | None = None
+    inferred: int | None = None
+    inferred_older_station: int | None = None
+    inferred_no_count: int | None = None
+    inferred_subscription_ended: int | None = None
+    inferred_subscription_contested: int | None = None
+    inferred_mismatch: int | None = None
+    optional_subscription_ended: int | None = None
+    optional_subscription_contested: int | None = None
 
     def __post_init__(self) -> None:
         """Raise ValueError or TypeError for the values of a damaged file."""
-        numbers = {name: value for name, value in asdict(self).items() if name != "verdict"}
-        unknown = {name for name in numbers if numbers[name] is None and (name.endswith("_us") or name == "discarded")}
         if self.verdict not in EXIT_CODES or not all(
-            isinstance(numbers[name], int) for name in numbers.keys() - unknown
+            isinstance(
+                getattr(self, each.name), int | None if each.default is None or each.name.endswith("_us") else int
+            )
+            for each in fields(self)
+            if each.name != "verdict"
         ):
             raise ValueError("these are not the totals of a report")
 
@@ -58,4 +70,16 @@ class Totals:
             discarded=counts.get("discarded"),
             online_latency_p50_us=report["latency"].get("online_p50_us"),
             online_latency_p99_us=report["latency"].get("online_p99_us"),
+            **_coverage_columns(report.get("coverage", {})),
         )
+
+
+def _coverage_columns(coverage: Mapping[str, Any]) -> dict[str, int]:
+    if "counted" not in coverage:
+        return {}
+    return {
+        "counted": coverage["counted"],
+        "inferred": sum(coverage["inferred"].values()),
+        **{f"inferred_{reason}": coverage["inferred"][reason] for reason in INFERRED},
+        **{f"optional_{reason}": coverage["optional"][reason] for reason in OPTIONAL},
+    }

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pyarrow as pa
 
+from roamcast.analytics.report.coverage import INFERRED, OPTIONAL
+
 _TEXT, _INTEGER, _TIME = pa.string(), pa.int64(), pa.timestamp("us", "UTC")
 
 
@@ -44,5 +46,7 @@ DAILY = _schema(
     verdict=_TEXT, provisional=pa.bool_(), violations=_INTEGER, undecided=_INTEGER, messages=_INTEGER,
     deliveries=_INTEGER, expired=_INTEGER, pending=_INTEGER, hosts_active=_INTEGER, stations=_INTEGER,
     handoffs=_INTEGER, latency_p50_us=_INTEGER, latency_p99_us=_INTEGER, discarded=_INTEGER,
-    online_latency_p50_us=_INTEGER, online_latency_p99_us=_INTEGER,
+    online_latency_p50_us=_INTEGER, online_latency_p99_us=_INTEGER, counted=_INTEGER, inferred=_INTEGER,
+    **{f"inferred_{reason}": _INTEGER for reason in INFERRED},
+    **{f"optional_{reason}": _INTEGER for reason in OPTIONAL},
 )  # fmt: skip

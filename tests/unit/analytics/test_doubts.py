@@ -80,7 +80,7 @@ def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried
     assert listed(back) == [(host, "log_lost", day(1), count) for host, count in (("", 0), ("ann", 1), ("bob", 1))]
     assert (later["verdict"], later["counts"]["stations"], listed(later)) == ("clean", 1, listed(back)[:1])
     for text in (plain.text(later), page(later)):
-        assert "3 of 3 hosts and 0 deliveries were checked" in text
+        assert "The logs show no deliveries. 3 hosts were checked." in text
         assert f"was lost, and with it its log from segment 2 on (since {day(1)}; outside this verdict)" in text
 
 
@@ -380,6 +380,7 @@ def test_a_delivery_from_the_missing_part_of_an_order_is_undecided_on_its_day(gi
     coverage = summary_of(night)["coverage"]
     assert (night.report.verdict, coverage["unchecked_hosts"]) == ("undecided", ["ann"])
     assert coverage["deliveries"] == {"checked": 1, "unchecked": 1}
+    assert "1 of 3 hosts could not be checked in full, which leaves 1 further delivery" in coverage["sentence"]
 
 
 @pytest.mark.long

@@ -30,7 +30,7 @@ def test_the_night_that_reopens_the_day_is_violated(home: Path, capsys: pytest.C
         made, said = report(home, DAYS[1]), capsys.readouterr().out
         assert (made["verdict"], made["day_verdict"]) == ("violated", "clean")
         assert made["reopened"] == [{"day": DAYS[0], "verdict": "violated", "new_violations": 1}]
-        assert f"VIOLATED: Late logs show 1 violation on {DAYS[0]}. On {DAYS[1]} nothing was lost" in said
+        assert f"VIOLATED: Late logs show 1 violation on {DAYS[0]}. On {DAYS[1]} no violation was found" in said
         assert f"{DAYS[0]}/report.html" in said
     for page in (f"{DAYS[1]}/report.html", "index.html"):
         assert "<h1>Violated</h1>" in (home / "out" / page).read_text()
