@@ -22,8 +22,8 @@ MARKER = ".audit-example"
 
 DESCRIPTION = """\
 Run three stations and five hosts through the last three days, on a shifted clock. On the second
-day, a station is made to lose one message. Then audit the logs on Spark, show the finding with
-its timeline, and query the resulting tables with PySpark.
+day, a station is made to leave one message out of a frame. Then audit the logs on Spark, show the
+finding with its timeline, and query the resulting tables with PySpark.
 
 exit codes:
   0  the audit found the planted fault, and nothing else

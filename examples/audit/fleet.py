@@ -48,7 +48,7 @@ def produce_logs(home: Path, uploads: Path, days: Sequence[date], say: Callable[
                     clock.set(_at(day, hour))
                     if (index, hour) == (FAULTY_DAY, FAULTY_HOUR):
                         faulty = fleet.lose_a_job()
-                        say(f"{day}  PLANTED FAULT: station {faulty} is made to skip a job that waits for {VICTIM}")
+                        say(f"{day}  PLANTED FAULT: station {faulty} leaves a job for {VICTIM} out of a frame")
                     fleet.work(jobs, is_evening=hour == max(JOBS) and day != days[-1])
                 say(f"{day}  the applications got {fleet.received.total() - before} deliveries")
             clock.set(_at(days[-1] + timedelta(days=1), 0))
@@ -108,18 +108,13 @@ class _Fleet:
                 raise GroupError(f"{name} did not catch up within {TIMEOUT_S:g} s")
 
     def lose_a_job(self) -> str:
-        """Send `VICTIM` a job while it is offline, and let it return to a faulty station. Return that station's id."""
-        victim, faulty = self._agents[VICTIM], str(self._agents[OFFICE].status["station"])
-        wait_attached(victim, faulty)
-        victim.suspend()
-        wait_for(lambda: victim.status["state"] == "off", f"{VICTIM} to go offline")
-        self._send_job(VICTIM).wait(TIMEOUT_S)
+        """Send `VICTIM` a job that its station leaves out, and return that station's id. The fleet must be idle."""
         switch = self._group.directory / station.FAULT
         switch.touch()
-        victim.resume()
-        wait_attached(victim, faulty)
-        switch.unlink()
-        return faulty
+        self._send_job(VICTIM)
+        wait_for(lambda: not switch.exists(), "the station to leave out the job")
+        self._settle([VICTIM])
+        return str(self._agents[VICTIM].status["station"])
 
     def _send_job(self, van: str) -> Receipt:
         receipt = self._agents[OFFICE].send(van, f"Collect a parcel at pier {self._random.randint(1, 20)}")

@@ -2,28 +2,34 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 from unittest.mock import patch
 
 from examples.audit.clock import following
-from roamcast.middleware.custody.arrival import Arrival
-from roamcast.middleware.custody.attempt import Attempt
+from roamcast.middleware.delivery.downlink import Downlink, Entries
+from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.peer_link.group_clock import GroupClock
 from roamcast.mss_station.cli import main
 
 CLOCK = "clock"
 FAULT = "planted-fault"
-"""While this file exists, a new session starts at the end of the log, and so skips what waited for its host."""
+"""If this file exists, the next frame with a message leaves out its first one, and the station deletes the file."""
 
 
 def run(home: Path, arguments: list[str]) -> int:
     """Run `mss-station` with the files `CLOCK` and `FAULT` in `home`, and return its exit code."""
-    open_session = Arrival._open
+    emit = Downlink._emit
 
-    def open_with_fault(arrival: Arrival, attempt: Attempt, start: Any, *more: Any, **options: Any) -> None:
-        if (home / FAULT).exists():
-            start.base = arrival.station.vector()
-        open_session(arrival, attempt, start, *more, **options)
+    def emit_with_fault(
+        downlink: Downlink, channels: Sequence[Channel], prev: int, last: int, entries: Entries
+    ) -> None:
+        if entries and (home / FAULT).exists():
+            (home / FAULT).unlink()
+            entries = entries[1:]
+        emit(downlink, channels, prev, last, entries)
 
-    with following(home / CLOCK), patch.object(Arrival, "_open", open_with_fault):
+    # A station keeps its old time after a jump until a peer confirms the new one. That would date messages hours early.
+    trusting_jumps = patch.object(GroupClock, "set_peers", lambda _clock, _slots: None)
+    with following(home / CLOCK), trusting_jumps, patch.object(Downlink, "_emit", emit_with_fault):
         return main(arguments)

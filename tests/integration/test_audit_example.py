@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import unquote
 
+import pyarrow.parquet as pq
 import pytest
 
 from roamcast.analytics import cli
@@ -32,8 +33,10 @@ def checked_deliveries(example: Example) -> int:
     assert [got[day] == count for day, count in re.findall(r"CLEAN: On (\S+) .*?(\d+) deliveries", output)] == [
         True
     ] * 2
-    assert re.search(r"PLANTED FAULT.*van3 never acknowledged (\S+),.*\nMessage \1:", output, re.S), output
-    assert "host van3 missed the direct message that office sent on" in output
+    assert re.search(r"PLANTED FAULT.*left out (\d+:\d+).*\nMessage \1:", output, re.S), output
+    assert re.search(r"host van3 missed the direct message that office sent on \S+ at 12:", output), output
+    assert output.count("nothing was lost, doubled or out of order") == 2
+    assert "van3 acknowledges it" not in output
     assert "2 clean and 1 violated" in Path(unquote(example.lines[-1].partition("file://")[2])).read_text()
     check_clean_exit(example)
     return sum(map(int, got.values()))
@@ -51,6 +54,11 @@ def test_the_planted_fault_is_found(start_example: Start, tmp_path: Path, capsys
     day = example.wait_for(r"CLEAN: On (\S+)")[1]
     assert cli.main([*shlex.split(command.replace("audit-demo", f"{tmp_path}/audit-demo")), "--date", day]) == 0
     assert "Host van3" in capsys.readouterr().out
+
+    [finding] = pq.read_table(tmp_path / "audit-demo/audit/warehouse/findings").to_pylist()
+    assert finding["kind"] == "not_sent"
+    assert cli.main([f"--out={tmp_path}/audit-demo/audit", f"--date={finding['day']}", "--host=van3"]) == 0
+    assert f"acknowledges {finding['message']} " not in capsys.readouterr().out
 
     # With the stations' restatements, the last day can be audited alone. It would lack the sleeper's deliveries.
     logs, out = tmp_path / "audit-demo/uploaded", tmp_path / "audit-demo/audit"
