@@ -6,7 +6,7 @@ SELECT *, low + 1 AS first_position, {{ place('epoch', 'low + 1') }} AS other_pl
 FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 
 -- check not_sent if any('differing_stretches', 'sent < owed')
--- says station {station} sent host {host} {sent} of {owed} messages at positions {first_position} to {high} of session {epoch}{detail}{remark}
+-- says station {station} left out {what} in session {epoch} of host {host}{remark}
 -- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
@@ -26,12 +26,12 @@ WITH orphaned AS (
 SELECT *, if(orphans >= count, 'undecided', 'violation') AS severity,
     if(orphans >= count, '; the body may have been lost with a station', '') AS remark
 FROM (
-    SELECT d.client, d.station, d.epoch, d.first_position, d.high, d.wall, d.sent, d.owed, u.id AS message,
+    SELECT d.client, d.station, d.epoch, d.wall, u.id AS message,
         coalesce(u.place, d.other_place) AS other_place, coalesce(u.place, d.place) AS place,
         if(u.id IS NULL, d.owed - d.sent, 1) AS count, {{ 'o.count' if lost else 0 }} AS orphans,
-        if(u.id IS NULL, '',
-            concat(', and left out ', {{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position))
-            AS detail
+        if(u.id IS NULL,
+            concat(d.owed - d.sent, ' of the ', d.owed, ' messages at positions ', d.first_position, ' to ', d.high),
+            concat({{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position)) AS what
     FROM {{ ref('mismatched_counts') }} d
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = d.client AND u.epoch = d.epoch AND u.high = d.high
     {% if lost %}
@@ -41,13 +41,13 @@ FROM (
     WHERE d.sent < d.owed)
 
 -- check sent_other if any('differing_stretches')
--- says station {station} sent host {host} other messages than it owed, or in another order, at positions {first_position} to {high} of session {epoch}
+-- says station {station} sent host {host} other messages than it owed, or in another order, at positions {first_position} to {high} in session {epoch}
 -- Finds a stretch with as many entries as were owed, but with another digest.
 -- Example: station 1 orders m1 before m2, and its frame for bob has m2 before m1.
 SELECT * FROM {{ ref('mismatched_counts') }} WHERE sent = owed
 
 -- check sent_extra if any('differing_stretches')
--- says station {station} sent host {host} more messages than it owed, {sent} instead of {owed}, at positions {first_position} to {high} of session {epoch}
+-- says station {station} sent host {host} more messages than it owed, {sent} instead of {owed}, at positions {first_position} to {high} in session {epoch}
 -- Finds a stretch with more entries than were owed. It is undecided, because the station may be right, and the audit
 -- may have overlooked a subscription or a message.
 -- Example: station 1 owes bob m1, and its frames have m1 twice.

@@ -152,7 +152,7 @@ class Positions:
                 return f"session {request.place} of {self._host(request.client)} begins"
             case "stretch":
                 positions = f"positions {row['low'] + 1} to {row['high']}"
-                return f"{self._host(request.client)} acknowledges {positions}, with {row['count']} sent"
+                return f"{self._host(request.client)} acknowledges {positions} ({row['count']} sent)"
             case "mail":
                 return f"mail {message} {row['happening']}"
             case "live":

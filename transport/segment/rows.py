@@ -138,7 +138,13 @@ def pack(event: str, seq: int, wall: int, values: Sequence[Any]) -> Packed:
 def pack_all(events: Rows) -> list[Packed]:
     """Pack all rows, in the order of their numbers. Raises as `pack`."""
     rows = [(row, event) for event, event_rows in events.items() for row in event_rows]
-    return [pack(event, row[0], row[1], row[2:]) for row, event in sorted(rows, key=lambda each: each[0][0])]
+    rows.sort(key=lambda each: each[0][0])
+    return [pack(event, row[0], row[1], completed(event, row[2:])) for row, event in rows]
+
+
+def completed(event: str, values: Sequence[Any]) -> Sequence[Any]:
+    """Return the values of all columns, also for an `ack` that has only those of `UNCOUNTED_ACK`."""
+    return (*values, 0, 0, 0) if event == log.ACK and len(values) == len(log.UNCOUNTED_ACK) else values
 
 
 def variable_parts(packed: Packed) -> list[bytes]:

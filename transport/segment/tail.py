@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from roamcast.middleware.model.delivery_log import ACK, UNCOUNTED_ACK
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment.rows import LAYOUTS, LAYOUTS_BY_CODE, Packed
+from roamcast.transport.segment.rows import LAYOUTS_BY_CODE, Packed, pack_all
 
 _UNCOUNTED_ACK: Final = struct.Struct("<xqq" + "".join(UNCOUNTED_ACK.values()))
 
@@ -27,7 +27,7 @@ def split_events(data: bytes, at: int) -> list[Packed]:
     events: list[Packed] = []
     while at < len(data):
         if data[at] == 0:  # stored by a release up to 0.5.0
-            events.append((LAYOUTS[ACK], LAYOUTS[ACK].pack(*_UNCOUNTED_ACK.unpack_from(data, at), 0, 0, 0), b""))
+            events += pack_all({ACK: [_UNCOUNTED_ACK.unpack_from(data, at)]})
             at += _UNCOUNTED_ACK.size
             continue
         layout = LAYOUTS_BY_CODE[data[at]]

@@ -10,20 +10,16 @@ from typing import Any
 import numpy as np
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import ACK, EVENTS, INTS, TEXT, UNCOUNTED_ACK, WORD
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.transport.segment.rows import completed
 
 Row = tuple[int, str, Sequence[Any]]
 """(wall, event, values in the order of the event's columns)"""
 
 
-def complete(event: str, values: Sequence[Any]) -> Sequence[Any]:
-    """Return the values of all columns. An `ack` without a count reads as that of a station before 0.6.0."""
-    return (*values, 0, 0, 0) if event == ACK and len(values) == len(UNCOUNTED_ACK) else values
-
-
 def columns(rows: Iterable[tuple[int, int, Sequence[Any]]], event: str) -> dict[str, Any]:
     """Convert the (seq, wall, values) rows of one kind of event to columns."""
-    rows = [(seq, wall, complete(event, values)) for seq, wall, values in rows]
+    rows = [(seq, wall, completed(event, values)) for seq, wall, values in rows]
     made: dict[str, Any] = {
         "seq": np.array([row[0] for row in rows], np.int64),
         "wall": np.array([row[1] for row in rows], np.int64),

@@ -12,7 +12,6 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.model.delivery_log import EVENTS, INTS
 from roamcast.transport.segment.format import SegmentHeader
 from roamcast.transport.segment.writer import SegmentEncoder
-from tests.unit.analytics.audit_events import complete
 from tests.unit.analytics.audit_world import World
 from tests.unit.analytics.midnight import MIDNIGHT
 
@@ -79,7 +78,7 @@ def encode(log: list[list[Any]], header: SegmentHeader, closed: int | None, sign
     for at in range(0, len(log), 4):
         rows: dict[str, list[tuple[Any, ...]]] = defaultdict(list)
         for seq, (wall, event, values) in enumerate(log[at : at + 4], at):
-            rows[event].append((seq, wall, *complete(event, values)))
+            rows[event].append((seq, wall, *values))
         made = encoder.data(rows)
         encoder.accept(made)
         data += made

@@ -82,7 +82,7 @@ def test_another_difference_is_reported_with_its_range(sent, expected) -> None:
     [row] = audit(world.segments()).findings.to_pylist()
     assert (row["kind"], row["severity"], row["count"]) == expected
     assert (row["host"], row["other_place"], row["place"]) == ("ann", place(1, 5), place(1, 7))
-    assert "positions 5 to 7 of session 1" in row["witness"]
+    assert "positions 5 to 7 in session 1" in row["witness"]
 
 
 def test_the_same_fault_on_two_days_is_reported_by_both_nights_and_no_later_one() -> None:

@@ -46,6 +46,7 @@ FRAMEWORKS = {"django", "sqlalchemy"}
 
 CORE_LIBRARY = {
     "__future__",
+    "array",
     "bisect",
     "collections",
     "dataclasses",

@@ -202,7 +202,7 @@ def test_an_open_segment_can_be_resumed(rng: random.Random) -> None:
 def test_an_oversize_block_is_split() -> None:
     spool = tuple(range(1 << 20))
     rows = [(i, 1, 1, 1, 1, 0, 0, 0, 0, (), spool) for i in range(3)]
-    acks = [(i, 1, 1, 1, 1, i, 1, 1, 1) for i in range(3, 10)]
+    acks = [(i, 1, 1, 1, 1, i) for i in range(3, 10)]
     parts = written(HEADER, {SESSION: rows, ACK: acks})
     data = b"".join(parts)
     segment = read_segment(data, verify)
@@ -212,9 +212,7 @@ def test_an_oversize_block_is_split() -> None:
     assert list(segment.columns(ACK)["c"]) == list(range(3, 10))
 
 
-@pytest.mark.parametrize(
-    "rows", [{ACK: [(0, 1, 1)]}, {"nothing": [(0, 1)]}, {ACK: [(0, 1, 1, 1, 1, 1 << 63, 0, 0, 0)]}]
-)
+@pytest.mark.parametrize("rows", [{ACK: [(0, 1, 1)]}, {"nothing": [(0, 1)]}, {ACK: [(0, 1, 1, 1, 1, 1 << 63)]}])
 def test_invalid_rows_are_refused(rows: dict[str, list[Any]]) -> None:
     with pytest.raises((Error, struct.error)):
         SegmentEncoder(HEADER).data(rows)

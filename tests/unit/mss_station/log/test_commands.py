@@ -18,7 +18,7 @@ from roamcast.mss_station.log.files import segment_path
 from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text, read_keys
 from roamcast.transport.segment.reader import read_header
-from tests.unit.analytics.audit_events import complete
+from roamcast.transport.segment.rows import completed
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.segment_files import encode, write
 
@@ -148,7 +148,7 @@ def test_a_segment_is_shown_row_by_row(tmp_path: Path, capsys: pytest.CaptureFix
     events = json.loads(capsys.readouterr().out)["events"]
     logged = world.logs[1][: len(world.logs[1]) // 2]
     assert [list(event.values()) for event in events] == [
-        [row, wall, event, *complete(event, values)] for row, (wall, event, values) in enumerate(logged)
+        [row, wall, event, *completed(event, values)] for row, (wall, event, values) in enumerate(logged)
     ]
     assert main(["logs", "show", str(path), "--rows", "1-2"]) == 0
     title, _, member, order = capsys.readouterr().out.splitlines()
