@@ -89,6 +89,8 @@ def audit(
     events = logs.with_name(f"{logs.name}-events")
     cost = _cost(arguments, printed, spark_event_log.options(events) if times_tasks else (), code)
     report = json.loads((out / day / "report.json").read_text())
+    if code == ROOT and any(report["coverage"]["inferred"].values()):
+        raise ChildFailed(f"the generated logs must count every delivery. {report['coverage']['sentence']}")
     if day == "all":
         shutil.rmtree(out)
     return cost | {
