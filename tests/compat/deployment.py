@@ -55,12 +55,20 @@ class Deployment:
     Args:
         code: a directory that contains the package `roamcast`; None for the current code.
         clock: where the wall clock of the processes starts; None for the real time.
+        patch: a module-level function that each station calls before it starts.
     """
 
-    def __init__(self, home: Path, code: Path | None = None, clock: datetime | None = None) -> None:
+    def __init__(
+        self,
+        home: Path,
+        code: Path | None = None,
+        clock: datetime | None = None,
+        patch: Callable[[], None] | None = None,
+    ) -> None:
         home.mkdir(exist_ok=True)
         self.home = home
         self._code = code
+        self._station_mode = ("patched", patch.__module__, patch.__name__) if patch else ("service",)
         self._offset_ns = int(clock.timestamp() * 1e9) - time.time_ns() if clock else 0
         self._services: dict[str, subprocess.Popen[bytes]] = {}
         self._driver = self._spawn("serve", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -101,7 +109,7 @@ class Deployment:
     def start(self, *stations: str, serving: bool = True) -> None:
         """Start stations and wait until they serve hosts or, without `serving`, until they answer commands."""
         for station in stations:
-            self._services[station] = self._spawn("service", station, "run", station)
+            self._services[station] = self._spawn(*self._station_mode, station, "run", station)
         wait(lambda: all(self._is_ready(station, serving) for station in stations), f"{stations} are ready")
         for station in stations:
             self._check_service(station)

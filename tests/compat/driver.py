@@ -2,6 +2,7 @@
 
 ``driver.py OFFSET_NS service NAME ARGUMENT...`` runs `mss-station`. ``driver.py OFFSET_NS serve`` answers pickled calls
 of `Driver` methods from stdin. Roamcast is imported late, after the clock is shifted.
+``patched MODULE FUNCTION`` in place of ``service`` calls that function first.
 """
 
 from __future__ import annotations
@@ -159,6 +160,11 @@ def run_service(name: str, *arguments: str) -> int:
     return main(list(arguments))
 
 
+def run_patched(module: str, function: str, *arguments: str) -> int:
+    Driver().function(module, function)
+    return run_service(*arguments)
+
+
 if __name__ == "__main__":
     shift_wall_clock(int(sys.argv[1]))
-    sys.exit(serve() if sys.argv[2] == "serve" else run_service(*sys.argv[3:]))
+    sys.exit({"serve": serve, "service": run_service, "patched": run_patched}[sys.argv[2]](*sys.argv[3:]))

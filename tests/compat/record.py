@@ -57,6 +57,11 @@ def record_source(release: Release, home: Path, code: Path) -> None:
     release.pack("source", code, (path for path in files if not LEFT_OUT & set(path.parts)))
 
 
+def record_audit_source(release: Release, home: Path, code: Path) -> None:
+    files = (code / "roamcast/analytics").rglob("*")
+    release.pack("audit-source", code, (path for path in files if not LEFT_OUT & set(path.parts)))
+
+
 def record_group(release: Release, home: Path, code: Path) -> None:
     """Record the interrupted group. Then resume it on the next day, and audit both days."""
     scenario = interrupted_group if release == V0_1 else failover_group
@@ -224,6 +229,7 @@ def write_metadata(release: Release, code: Path) -> None:
 
 PARTS = {
     "source": record_source,
+    "audit-source": record_audit_source,
     "group": record_group,
     "stores": record_stores,
     "encodings": record_encodings,

@@ -72,6 +72,8 @@ def check_audit(auditor: Deployment, day: str, keys: str) -> None:
     assert code == 0, output + errors
     recorded = json.loads((auditor.home / "audit" / day / "report.json").read_text())
     current = json.loads((auditor.home / "new" / day / "report.json").read_text())
+    assert current["coverage"]["counted"] == 0
+    assert current["coverage"]["inferred"]["mismatch"] == 0
     messages = parquet.read_table(auditor.home / "audit" / day / "tables" / "messages.parquet").to_pylist()
     wait_us = max(message["wall"] - message["hlc"] for message in messages)
     for ranking in (report["hosts"][name] for report in (recorded, current) for name in ("worst", "slowest")):

@@ -26,3 +26,4 @@ def assert_audit_is_clean(group, folder):
     report = audited(folder)
     assert [row for row in report.findings.to_pylist() if row["severity"] != "info"] == []
     assert report.verdict == CLEAN
+    return report

@@ -1,0 +1,129 @@
+"""The counts in the delivery log need nothing from an agent, and disturb neither an upgrade nor a released audit."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from roamcast.middleware.model.delivery_log import ACK
+from roamcast.mss_station.log.files import segment_path, segments
+from roamcast.transport.segment.reader import read_segment
+from tests.compat import counted_night
+from tests.compat.conftest import latest_in_ci
+from tests.compat.counted_night import TEXTS, Night
+from tests.compat.deployment import Deployment
+from tests.compat.kotlin import devices as kotlin
+from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, V0_5, Release
+from tests.compat.typescript import devices as typescript
+from tests.compat.typescript.package import unpack_package
+from tests.compat.unfinished_work import start_relay
+from tests.support.station_patches import OMITTED, keep_events_in_tail, omit_from_frames
+
+CodeOf = Callable[[Release], Path]
+AGENTS = {"python": RELEASES, "typescript": SINCE_0_3, "kotlin": SINCE_0_4}
+
+
+@contextmanager
+def python_subscriber(group: Deployment, name: str, code: Path) -> Iterator[Callable[[], list[str]]]:
+    """Subscribe a released agent, and yield a function like `counted_night.read`."""
+    with Deployment(group.home, code, RECORDED_AT) as device:
+        counted_night.subscribe(device, name)
+        yield lambda: counted_night.read(device, name)
+
+
+@contextmanager
+def relayed_subscriber(group: Deployment, name: str, release: Release, relay: str) -> Iterator[Callable[[], list[str]]]:
+    """Do the same for the TypeScript or Kotlin agent, according to the host's name."""
+    code = group.home / f"code-of-{name}"
+    if name.startswith("kotlin"):
+        device = kotlin.opened(group, relay, sorted(release.unpack("kotlin-classes", code).iterdir()), name)
+    else:
+        device = typescript.opened(group, relay, unpack_package(release, code), name)
+
+    def read() -> list[str]:
+        texts = host.bodies_through(TEXTS[-1])
+        host.ack()
+        return texts
+
+    with device as host:
+        host.reaches(host.call("subscribe", topic="weather"))
+        yield read
+
+
+@pytest.mark.long
+def test_an_omission_is_found_with_every_released_agent(code_of: CodeOf, tmp_path: Path) -> None:
+    hosts = {f"{language}-{release}": release for language, releases in AGENTS.items() for release in releases}
+    expected = {name: ["m1", "m2", "m4", "m5"] for name in hosts}
+    with Deployment(tmp_path, clock=RECORDED_AT, patch=omit_from_frames) as group, ExitStack() as stack:
+        group.create_group("ada", *hosts, stations=["north"])
+        relay = start_relay(group)
+        readers = {
+            name: stack.enter_context(
+                python_subscriber(group, name, code_of(release))
+                if name.startswith("python")
+                else relayed_subscriber(group, name, release, relay)
+            )
+            for name, release in hosts.items()
+        }
+        counted_night.send(group, "broadcast", topic="weather")
+        assert {name: read() for name, read in readers.items()} == expected
+        counted_night.wait_acknowledged(group, *hosts)
+        group.stop("north")
+    night = counted_night.audit(tmp_path)
+    assert night.code == 1, night.output
+    assert night.findings() == [("not_sent", name, night.id_of(OMITTED)) for name in sorted(hosts)]
+    assert {name: night.delivered_to(name) for name in hosts} == expected
+
+
+def has_logged_ack(station: Path) -> bool:
+    logged = (read_segment(segment_path(station, seq).read_bytes()) for seq in segments(station))
+    return any(len(segment.columns(ACK).get("c", ())) for segment in logged)
+
+
+@pytest.fixture(scope="module")
+def upgraded(code_of: CodeOf, tmp_path_factory: pytest.TempPathFactory) -> Night:
+    """The night of a station that was killed while only its store had the `ack` events, and then upgraded.
+
+    bob reads the messages before the upgrade, and cy after it.
+    """
+    home = tmp_path_factory.mktemp("upgrade")
+    with Deployment(home, code_of(V0_5), RECORDED_AT, patch=keep_events_in_tail) as released:
+        released.create_group("ada", "bob", "cy", stations=["north"])
+        counted_night.subscribe(released, "bob")
+        counted_night.subscribe(released, "cy")
+        counted_night.wait_acknowledged(released, "cy")
+        released.call("invoke", "cy", "close")
+        counted_night.send(released, "broadcast", topic="weather")
+        assert counted_night.read(released, "bob") == TEXTS
+        counted_night.wait_acknowledged(released, "bob")
+        released.call("submit", "bob", "send", "ada", b"this commit stores the last acknowledgement")
+        released.kill("north")
+    assert not has_logged_ack(home / "north")
+    with Deployment(home, clock=RECORDED_AT.replace(hour=13)) as current:
+        current.start("north")
+        current.attach("cy", "north")
+        assert counted_night.read(current, "cy") == TEXTS
+        counted_night.wait_acknowledged(current, "cy")
+        current.stop("north")
+    return counted_night.audit(home)
+
+
+def test_an_upgrade_keeps_the_acknowledgements_in_the_log_tail(upgraded: Night) -> None:
+    assert upgraded.code == 0, upgraded.output
+    assert upgraded.delivered_to("bob") == TEXTS
+    assert upgraded.delivered_to("cy") == TEXTS
+    assert upgraded.report["coverage"]["inferred"]["older_station"] == len(TEXTS) + 2  # and both subscriptions
+    assert upgraded.report["coverage"]["counted"] == len(TEXTS)
+
+
+@latest_in_ci(*RELEASES)
+def test_a_released_audit_reads_a_log_with_counts(release: Release, upgraded: Night, tmp_path: Path) -> None:
+    code = release.unpack("audit-source", release.unpack("source", tmp_path))
+    with Deployment(upgraded.out.parent, code, NEXT_DAY) as auditor:
+        released = counted_night.run_audit(auditor, f"audit-{release}")
+    assert released.code == upgraded.code, released.output
+    assert released.report["verdict"] == upgraded.report["verdict"]
+    assert released.report["counts"]["deliveries"] == upgraded.report["counts"]["deliveries"]

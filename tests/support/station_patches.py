@@ -1,0 +1,49 @@
+"""Changes that a station's process applies to its own code before it starts. See `Deployment`."""
+
+from __future__ import annotations
+
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.settings import DAY
+from roamcast.middleware.state.queues import Queues
+from roamcast.mss_station.log import writer
+from roamcast.transport.wire.host_fast import decode_item
+
+OMITTED = "m3"
+
+
+def _is_omitted(item: bytes) -> bool:
+    return decode_item(item).body == OMITTED.encode()
+
+
+def omit_from_backlog() -> None:
+    """Overlook a message in the stored backlog, as a damaged index would."""
+    messages = Queues.messages
+    Queues.messages = lambda *arguments: (each for each in messages(*arguments) if not _is_omitted(each.item))
+
+
+def omit_from_fan_out() -> None:
+    """Overlook that the attached subscribers need a topic message."""
+    placed = Downlink.placed
+
+    def place_others(downlink, row):
+        if row.kind is not Kind.TOPIC or not _is_omitted(row.item):
+            placed(downlink, row)
+
+    Downlink.placed = place_others
+
+
+def omit_from_frames() -> None:
+    """Leave a message out of every frame."""
+    emit = Downlink._emit
+
+    def emit_others(downlink, channels, prev, last, entries):
+        emit(downlink, channels, prev, last, [each for each in entries if not _is_omitted(each[1].item)])
+
+    Downlink._emit = emit_others
+
+
+def keep_events_in_tail() -> None:
+    """Keep the delivery log's events in the store for longer than any test, in place of a second."""
+    assert writer.BLOCK_AGE < DAY
+    writer.BLOCK_AGE = DAY
