@@ -34,7 +34,6 @@ def test_frames_that_a_full_channel_has_refused_are_counted_once(tmp_path):
         ada, [station] = group.agent("ada"), group.stations
         group.enrol(["bob"])
         with closing(RawHost(group.credential("bob"), 1)) as bob:
-            bob._socket.rcvhwm = 1  # libzmq can stall if this is lowered after the first frame
             bob.attach()
             sent = 0
             while not station.status()["counters"].get("eagain.hosts"):
@@ -44,6 +43,7 @@ def test_frames_that_a_full_channel_has_refused_are_counted_once(tmp_path):
             entries = []
             while len(entries) < sent:
                 entries += bob.next_entries()
+                bob.send(Ack(1, entries[-1][0]))  # the station gives up retrying a host that stays silent
             assert [item.number for _, item in entries] == list(range(1, sent + 1))
             acknowledge(bob, 1, entries[-1][0])
         report = assert_audit_is_clean(group, tmp_path / "uploaded")
