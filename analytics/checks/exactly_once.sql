@@ -302,13 +302,17 @@ WHERE outcome = 'missing' AND by_journal
 -- check base_too_low if any('carried_last_acks')
 -- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
 -- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
--- delivers it again. No deliveries are derived for settled entries, so only the base can show this. A base may leave
--- out a station that has ended.
+-- delivers it again. No deliveries are derived for settled entries, so only the base or the spool can show this. A base
+-- may leave out a station that has ended.
 -- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
 SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
     {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_last_acks') }} m ON m.client = s.client AND m.epoch < s.epoch
-WHERE s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }}
+{% if any('spools') %}
+LEFT JOIN {{ ref('spools') }} w ON w.session = s.session AND w.id = {{ id('m.slot', 'm.n') }}
+{% endif %}
+WHERE (s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }})
+    {{ 'OR w.position <= s.reported' if any('spools') }}
 GROUP BY s.client, m.slot, m.n, m.epoch
 
 -- table lowered_bases
