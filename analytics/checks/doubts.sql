@@ -12,13 +12,17 @@ FROM {{ ref('doubts') }} WHERE client IS NULL
 -- table sessions_after_gaps if any('doubts')
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
--- station is still running, that session may have gone on after the gap, until the next restatement.
+-- station is still running, that session may have gone on after the gap, until the next restatement. No session
+-- precedes its host's ENROL entry.
 WITH breaks AS (
-    SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, max(p.wall) AS last_known
+    SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, coalesce(max(p.wall), min(e.sent_at)) AS last_known
     FROM {{ ref('logged_sessions') }} s
     SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
     LEFT JOIN {{ ref('logged_sessions') }} p
         ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
+    LEFT JOIN (
+        SELECT c.host, x.sent_at FROM {{ ref('entries') }} x JOIN {{ ref('clients') }} c ON c.client = x.client
+        WHERE x.kind = {{ Kind.ENROL }}) e ON e.host = s.host
     GROUP BY s.session, s.client, s.epoch, s.previous_epoch, s.wall)
 SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     CASE

@@ -30,12 +30,22 @@ GROUP BY u.slot
 -- One row for each station, with two measures of what its log lacks. `last_unknown` is the highest of its own entries
 -- that is in no log. `last_unplaced` is the time of the last entry that other stations have logged and it has not, by
 -- their clocks. Each is 0 if there is no such entry.
-SELECT k.slot AS station, coalesce(u.n, 0) AS last_unknown, coalesce({{ pick('x.wall', 'k.slot') }}, 0) AS last_unplaced
-FROM {{ all_slots('k') }}
-CROSS JOIN (
-    SELECT {{ each('max(if(position# IS NULL, sent_at, NULL)) AS wall#') }}
-    FROM {{ ref('entries') }} WHERE wall < {{ margin_start }} AND is_within_cut) x
-LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = k.slot
+--
+-- That row has 0 as `restated_at`. Each of the station's repairs has one more, which leaves out the entries that the
+-- station had yet to order then. They are not in the gap, and may just be in transit when the logs end.
+WITH logged AS (SELECT * FROM {{ ref('entries') }} WHERE wall < {{ margin_start }} AND is_within_cut),
+unplaced AS (
+    SELECT k.slot AS station, 0 AS restated_at, {{ pick('x.wall', 'k.slot') }} AS wall
+    FROM {{ all_slots('k') }}
+    CROSS JOIN (SELECT {{ each('max(if(position# IS NULL, sent_at, NULL)) AS wall#') }} FROM logged) x
+    UNION ALL
+    SELECT r.station, r.wall,
+        max(if({{ pick('x.position', 'r.station') }} IS NULL AND x.n <= {{ pick('r.delivered', 'x.slot') }},
+            x.sent_at, NULL))
+    FROM logged x CROSS JOIN {{ ref('restatements') }} r WHERE r.is_repair
+    GROUP BY r.station, r.wall)
+SELECT p.station, p.restated_at, coalesce(u.n, 0) AS last_unknown, coalesce(p.wall, 0) AS last_unplaced
+FROM unplaced p LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = p.station
 
 -- query next_position
 -- One row in all, with the first position that `station` logged at or after `time`, or 0 if there is none. The caller

@@ -66,7 +66,7 @@ def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) 
         )
 
     def widened(gap: Doubt) -> Doubt:
-        extent = extents[gap.station]
+        extent = extents.get((gap.station, gap.restated_at)) or extents[gap.station, 0]
         until = max(gap.until, extent["last_unplaced"] - options.margin) if gap.affects_day else gap.until
         return replace(gap, until=until, last_unknown=max(gap.last_unknown, extent["last_unknown"]))
 
@@ -76,8 +76,9 @@ def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) 
         [row] = workspace.fetch("next_position", station=gap.station, time=gap.until)
         return replace(gap, next_position=row["position"])
 
-    extents = {row["station"]: row for row in workspace.fetch("gap_extents")} if any(map(is_unmeasured, gaps)) else {}
-    return [widened(gap) if is_unmeasured(gap) and gap.station in extents else gap for gap in map(located, gaps)]
+    rows = workspace.fetch("gap_extents") if any(map(is_unmeasured, gaps)) else []
+    extents = {(row["station"], row["restated_at"]): row for row in rows}
+    return [widened(gap) if is_unmeasured(gap) and (gap.station, 0) in extents else gap for gap in map(located, gaps)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,8 @@
 --
 -- Another station may have logged the cause of a difference, so differences just before midnight are left to the next
 -- day's restatement. A difference in a host's replicated state is certain only if every gap in the logs had been
--- repaired by then.
+-- repaired by then. A run over all logs has no gap for a log that merely ends early. It notices such a log by the
+-- entries that are missing at their origin.
 -- Example: bob has acknowledged position 4 of his session at station 1, which restates that session at position 6.
 WITH compared AS (SELECT * FROM {{ ref('restatements') }} WHERE wall >= {{ since }} AND wall < {{ margin_start }}),
 hosts AS (
@@ -119,14 +120,21 @@ differences AS (
     WHERE h.what = {{ ENROLLED }})
 SELECT d.station, d.client, d.message, min(d.wall) AS wall,
     if(d.client IS NULL, d.text, replace(d.text, '%', concat('host ', c.name))) AS difference
-    {% if any('doubts') %}
     , CASE
+        WHEN bool_or((d.known_at IS NULL OR d.message IS NOT NULL) AND short_log.station IS NOT NULL) THEN 'undecided'
+    {% if any('doubts') %}
         WHEN bool_or(d.known_at IS NULL AND d.wall <= g.repaired) THEN '{{ 'undecided' if gaps_of_day else 'earlier' }}'
         WHEN d.message IS NULL THEN {{ severity_of('min(d.known_at)', 'd.station') }}
         ELSE {{ severity_of('min(d.known_at)', *gap_ends) }}
-    END AS severity
+    {% else %}
+        ELSE 'violation'
     {% endif %}
+    END AS severity
 FROM differences d LEFT JOIN {{ ref('clients') }} c ON c.client = d.client
+LEFT JOIN (
+    SELECT station, wall FROM {{ ref('entries_missing_at_origin') }}
+    WHERE {{ not until }} AND severity = 'undecided' AND NOT {{ among('station', gap_ends) }}) short_log
+    ON short_log.station <> d.station AND short_log.wall <= d.wall + {{ margin }}
 {% if any('doubts') %}
 CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
 {% endif %}

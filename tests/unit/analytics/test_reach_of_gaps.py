@@ -1,0 +1,58 @@
+"""In a run over all logs, a missing segment explains what it can hide, and nothing else."""
+
+from __future__ import annotations
+
+from roamcast.middleware.model.delivery_log import BEFORE
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
+from tests.unit.analytics.auditing import audit
+from tests.unit.analytics.restating_world import RestatingWorld
+
+
+def findings(world: RestatingWorld, days: int) -> set[tuple[object, ...]]:
+    """Return the findings about hosts if the second day of station 2 is missing."""
+    report = audit(each for each in world.days(days) if (each.station, each.header["seq"]) != (2, 2))
+    rows = of_severity(report, "violation", "undecided")
+    return {(row["severity"], row["kind"], row["host"]) for row in rows if row["host"]}
+
+
+def after_the_gap() -> RestatingWorld:
+    world = RestatingWorld((A, B))
+    for _ in range(3):
+        world.next_day()
+    return world
+
+
+def test_a_gap_hides_no_session_of_a_host_that_is_enrolled_later() -> None:
+    world = after_the_gap()
+    world.enrol(C)
+    world._make(1, Kind.JOIN, C, INCARNATION[C], 1, (0, 0), 0)
+    world.replicate()
+    world.attach(C, 1)
+    assert findings(world, days=4) == {("undecided", "evidence", "bob")}
+
+
+def test_an_entry_that_is_still_in_transit_does_not_extend_an_old_gap() -> None:
+    world = after_the_gap()
+    world.attach(A, 2)
+    world.send(B)
+    world.replicate()
+    world.skip(A, 1)
+    world.next_day()
+    world.send(A)
+    assert ("violation", "missing", "ann") in findings(world, days=5)
+
+
+def test_a_log_that_ends_early_may_explain_the_restatement_of_another_station() -> None:
+    world = RestatingWorld((A, B))
+    world.next_day()
+    world.attach(A, 2)
+    [sub] = world.subs[A].values()
+    world.ended(A, sub, world.e[A], BEFORE, BEFORE)
+    world.subs[A].clear()
+    world._make(2, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+    world.next_day((1,))
+    report = audit(each for each in world.days(3) if each.station == 1 or each.header["seq"] == 1)
+    assert of_severity(report, "violation") == []
+    assert "restatement_differs" in {row["kind"] for row in of_severity(report, "undecided")}
