@@ -20,11 +20,13 @@ from roamcast.middleware.model.delivery_log import (
     SESSION,
     place,
 )
+from roamcast.middleware.model.host_frames import JOINED_AT
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.rows import entry as component
 from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
 from tests.soak.histories.truth import Event, Truth
 
-PLANTED = "the count shows the planted repeat"
+PLANTED = "the finding is about the planted repeat"
 
 
 class Gap(NamedTuple):
@@ -80,7 +82,7 @@ class _Night:
         for gap in _gaps(self.truth):
             if self._is_open(gap) and self._has_visited(host, gap):
                 yield "the host was at a station whose log has a gap"
-            if self._is_open(gap) and self._has_new_device(host):
+            if self._is_open(gap) and self._may_have_earlier_device(host, gap):
                 yield "a gap may hide a session of the host's earlier device"
             if gap.end < self.since and self._catches_up(host, gap):
                 yield "the host catches up on the time of an earlier gap"
@@ -88,7 +90,12 @@ class _Night:
             yield "a new device begins before what the old one acknowledged on an earlier day"
         if row["kind"] == "below_window" and self._outlives_its_backlog(host):
             yield "the host continues without a notice after its expiry or departure"
-        if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
+        if (
+            harm
+            and harm.client[0] == host
+            and row["kind"] in ("sent_extra", "below_window")
+            and self._holds_repeat(row)
+        ):
             yield PLANTED
 
     def _is_open(self, gap: Gap) -> bool:
@@ -118,8 +125,11 @@ class _Night:
             visits.append((host >> 32, 0))
         return any(station == gap.station and wall <= gap.end for station, wall in visits)
 
-    def _has_new_device(self, host: int) -> bool:
-        return len({each.incarnation for name in (SESSION, ORDER) for each in self._events(name, host)} - {0}) > 1
+    def _may_have_earlier_device(self, host: int, gap: Gap) -> bool:
+        """Return whether the host existed during the gap, and a device has taken over its name with a JOIN entry."""
+        existed = any(each.wall <= gap.end + MARGIN for each in self._events(MEMBER, host))
+        has_join = any(each.kind == Kind.JOIN for each in self._events(ORDER, host))
+        return existed and (has_join or any(each.at == JOINED_AT for each in self._events(SESSION, host)))
 
     def _catches_up(self, host: int, gap: Gap) -> bool:
         """Return whether the host is active tonight, and had not acknowledged all that was sent up to the gap's end."""
