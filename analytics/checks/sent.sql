@@ -10,34 +10,34 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
--- A station rightly omits a direct message whose body was lost with its origin, and notifies the host of a gap. No log
--- says which stations had a body, so the finding is undecided if such messages can account for it.
+-- A station may omit a contested message. It also omits a direct message whose body was lost with its origin, and no
+-- log says which stations had a body. The finding is undecided if such messages can account for it.
 -- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
-{% if lost %}
-WITH orphaned AS (
-    SELECT c.client, c.epoch, c.high, u.position, count(*) AS count
-    FROM {{ ref('stretch_claims') }} c
+WITH omissible AS (
+    SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_contested) AS is_contested
+    FROM {{ ref('differing_claims') }} c
     JOIN {{ ref('mismatched_counts') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.high = c.high
-    JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
-    SEMI JOIN {{ ref('closed_events') }} e ON e.slot = x.slot AND e.station = d.station AND e.wall <= d.wall
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
+    {% if lost %}
+    LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
+    LEFT JOIN (SELECT slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY slot) e ON e.slot = x.slot
+    {% endif %}
+    WHERE c.is_contested {{ 'OR e.wall <= d.wall' if lost }}
     GROUP BY c.client, c.epoch, c.high, u.position)
-{% endif %}
-SELECT *, if(orphans >= count, 'undecided', 'violation') AS severity,
-    if(orphans >= count, '; the body may have been lost with a station', '') AS remark
+SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
+    if(excused >= count, concat(', perhaps because ',
+        if(is_contested, 'another station had refused the sender', 'a body was lost with its station')), '') AS remark
 FROM (
     SELECT d.client, d.station, d.epoch, d.wall, u.id AS message,
         coalesce(u.place, d.other_place) AS other_place, coalesce(u.place, d.place) AS place,
-        if(u.id IS NULL, d.owed - d.sent, 1) AS count, {{ 'o.count' if lost else 0 }} AS orphans,
+        if(u.id IS NULL, d.owed - d.sent, 1) AS count, o.count AS excused, o.is_contested,
         if(u.id IS NULL,
             concat(d.owed - d.sent, ' of the ', d.owed, ' messages at positions ', d.first_position, ' to ', d.high),
             concat({{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position)) AS what
     FROM {{ ref('mismatched_counts') }} d
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = d.client AND u.epoch = d.epoch AND u.high = d.high
-    {% if lost %}
-    LEFT JOIN orphaned o ON o.client = d.client AND o.epoch = d.epoch AND o.high = d.high
+    LEFT JOIN omissible o ON o.client = d.client AND o.epoch = d.epoch AND o.high = d.high
         AND o.position IS NOT DISTINCT FROM u.position
-    {% endif %}
     WHERE d.sent < d.owed)
 
 -- check sent_other if any('differing_stretches')

@@ -29,18 +29,27 @@ FROM (
 GROUP BY client, epoch, station
 HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
 
+-- view differing_claims
+-- One row for each row of `stretch_claims` in those sessions. A station need not keep a message that `is_contested`.
+SELECT c.*, a.id IS NOT NULL AS is_contested
+FROM {{ ref('stretch_claims') }} c
+SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
+LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
+
 -- table differing_stretches if any('differing_sessions')
 -- One row for each stretch in which the station `sent` other entries than it `owed`. `lacking_digest` is the difference
 -- of the digests. A session whose start is in no log has no claims and no rows; doubts.sql reports it.
 --
--- `reason` is 'mismatch', unless the station sent more than it owed and one of the following explains that. Nothing
--- explains fewer entries, or as many but other ones.
+-- `reason` is null if the stretch lacks exactly its contested messages, so that the count confirms the others.
+-- Otherwise it is 'mismatch', unless the station sent more than it owed and one of the following explains that.
 -- - 'subscription_contested': another station refused the SUB, so its messages are allowed but not required.
 -- - 'subscription_ended': the same holds for the messages that were in flight when a subscription ended.
 -- - 'no_count': the host's next session reported these positions before midnight, and that night has settled them.
 WITH owed AS (
-    SELECT client, epoch, station, high, count(*) AS count, sum(digest) % {{ DIGEST_MODULUS }} AS digest
-    FROM {{ ref('stretch_claims') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client, epoch, station)
+    SELECT client, epoch, station, high, count(*) AS count, sum(digest) % {{ DIGEST_MODULUS }} AS digest,
+        sum(if(is_contested, 0, 1)) AS uncontested,
+        sum(if(is_contested, 0, digest)) % {{ DIGEST_MODULUS }} AS uncontested_digest
+    FROM {{ ref('differing_claims') }}
     GROUP BY client, epoch, station, high),
 reported AS (
     SELECT client, epoch, max(cursor) AS cursor
@@ -51,6 +60,7 @@ differing AS (
     SELECT t.client, t.epoch, t.station, t.low, t.high, t.wall, t.count AS sent, coalesce(o.count, 0) AS owed,
         CAST((coalesce(o.digest, 0) - t.digest + {{ DIGEST_MODULUS }}) % {{ DIGEST_MODULUS }} AS BIGINT)
             AS lacking_digest,
+        t.count = o.uncontested AND t.digest = o.uncontested_digest AS lacks_only_contested,
         t.low < r.cursor OR (s.left_at > 0 AND s.left_at < {{ unaudited_from }}) AS was_reported
     FROM {{ ref('stretches') }} t
     SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = t.client AND d.epoch = t.epoch AND d.station = t.station
@@ -60,6 +70,7 @@ differing AS (
     WHERE t.count <> coalesce(o.count, 0) OR t.digest <> coalesce(o.digest, 0))
 SELECT d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.lacking_digest,
     CASE
+        WHEN bool_or(d.lacks_only_contested) THEN NULL
         WHEN d.sent <= d.owed THEN 'mismatch'
         {% if any('subscription_ends') %}
         WHEN min(x.epoch) = 0 THEN 'subscription_contested'
@@ -70,20 +81,20 @@ SELECT d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.la
     END AS reason
 FROM differing d
 {% if any('subscription_ends') %}
-LEFT JOIN {{ ref('subscription_ends') }} x
-    ON x.client = d.client AND {{ place('x.epoch', 'x.cursor') }} < {{ place('d.epoch', 'd.high') }}
+LEFT JOIN (SELECT * FROM {{ ref('subscription_ends') }} JOIN {{ ref('changes') }} USING (client, topic, change)) x
+    ON x.client = d.client AND greatest({{ place('x.epoch', 'x.cursor') }}, x.place) < {{ place('d.epoch', 'd.high') }}
     AND {{ place('d.epoch', 'd.low') }} < coalesce({{ place('x.final_epoch', 'x.last') }}, {{ NEVER }})
 {% endif %}
 GROUP BY d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.lacking_digest
 
 -- table unsent_claims if any('differing_stretches', 'sent < owed')
--- One row for each claim that is known not to have been sent: it is the only one that its stretch lacks, so that the
--- digests identify it, or nothing was sent in its stretch. It is no delivery.
+-- One row for each claim that is known not to have been sent, and so is no delivery. The digests identify it if its
+-- stretch lacks all claims, only this one, or only the contested ones.
 SELECT c.client, c.epoch, c.station, c.high, c.position, c.place, c.id
-FROM {{ ref('stretch_claims') }} c
+FROM {{ ref('differing_claims') }} c
 JOIN {{ ref('differing_stretches') }} d
     ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.high
-WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
+WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest) OR (d.reason IS NULL AND c.is_contested)
 
 -- view inferred_claims
 -- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or
@@ -102,7 +113,7 @@ SELECT c.client, c.epoch, c.station, c.position, c.id, d.reason
 FROM {{ ref('counted_claims') }} c
 JOIN {{ ref('differing_stretches') }} d
     ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.stretch_end
-WHERE NOT c.is_expired
+WHERE NOT c.is_expired AND d.reason IS NOT NULL
 {% endif %}
 
 -- query inferred_counts

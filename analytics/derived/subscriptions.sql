@@ -230,13 +230,15 @@ GROUP BY k.session, k.client, k.topic, k.change
 -- An event in a session that the host never saw (not `is_seen`) counts only if that station, or one that it succeeds,
 -- had the host's last session (`has_custody`). It then applies before the host's next session. An event `is_stale` if
 -- the station had already handed the host over. It `is_unconfirmed` if the host failed over from that session, which
--- the station may not have noticed.
+-- the station may not have noticed, unless the new station had already ordered the entry with the end. Such an event
+-- `is_void` if that entry was lost with its station.
 WITH logged AS (
     SELECT x.file, x.off, h.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, x.station, x.wall
     FROM {{ ref('ended_events') }} x JOIN {{ ref('clients') }} h ON h.host = x.host AND h.incarnation = x.incarnation),
 -- One row per client and session number, with the last session before it that the host saw.
 attended AS (
-    SELECT client, epoch, is_seen, max(session) OVER earlier AS holder
+    SELECT client, epoch, is_seen, max(session) OVER earlier AS holder,
+        max(if(session IS NULL, NULL, epoch)) OVER earlier AS holder_epoch
     FROM (
         SELECT client, epoch, coalesce(bool_or(seen), true) AS is_seen, max(if(seen, session, NULL)) AS session
         FROM (
@@ -261,16 +263,28 @@ departures AS (
     WINDOW later AS (PARTITION BY client, station
         ORDER BY epoch DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)),
 failovers AS (
-    SELECT DISTINCT s.client, s.previous_epoch
-    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station) WHERE r.alone)
+    SELECT client, s.previous_epoch, max_by(station, s.session) AS station, max_by(s.wall, s.session) AS wall
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station) WHERE r.alone
+    GROUP BY client, s.previous_epoch)
 SELECT x.file, x.off, x.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, x.station, x.wall, a.is_seen,
-    a.is_seen OR o.slot IS NOT NULL AS has_custody, x.cursor > {{ BEFORE }} AND f.client IS NOT NULL AS is_unconfirmed,
+    a.is_seen OR o.slot IS NOT NULL AS has_custody,
+{% if any('resumed_events', 'alone <> 0') %}
+    f.client IS NOT NULL AND NOT coalesce({{ pick('e.wall', 'f.station') }} < f.wall, false) AS is_unconfirmed,
+    f.client IS NOT NULL AND NOT coalesce(e.is_within_cut, true) AS is_void,
+{% else %}
+    false AS is_unconfirmed, false AS is_void,
+{% endif %}
     x.cursor > {{ BEFORE }} AND coalesce(d.left_at < x.wall, false) AS is_stale
 FROM logged x
 JOIN attended a ON a.client = x.client AND a.epoch = x.epoch
 JOIN departures d ON d.client = x.client AND d.station = x.station AND d.epoch = x.epoch
 LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND o.station = x.station
-LEFT JOIN failovers f ON f.client = x.client AND f.previous_epoch = x.epoch
+{% if any('resumed_events', 'alone <> 0') %}
+LEFT JOIN failovers f ON f.client = x.client AND (x.cursor > {{ BEFORE }} OR NOT a.is_seen)
+    AND f.previous_epoch = if(a.is_seen, x.epoch, a.holder_epoch)
+LEFT JOIN (SELECT * FROM {{ ref('entries') }} CROSS JOIN {{ all_slots('k', 'station') }} WHERE kind = {{ Kind.PROGRESS }}) e
+    ON e.station = x.station AND {{ pick('e.position', 'e.station') }} = x.last
+{% endif %}
 
 -- table subscription_ends if any('changes') and (any('logged_ends') or any('logged_sessions', 'gap') or any('changes', 'is_contested'))
 -- One row for each SUB that a station has ended or may have ended, or that another station refused.

@@ -311,7 +311,7 @@ FROM (
     LEFT JOIN (SELECT DISTINCT client, id
         FROM {{ ref('change_ids') }} SEMI JOIN {{ ref('needed_changes') }} USING (client, topic, change)) i
         ON i.client = x.client AND i.id = {{ id('x.slot', 'x.n') }}
-    WHERE NOT x.is_stale AND (x.slot = 0 OR i.id IS NOT NULL)
+    WHERE NOT x.is_stale AND NOT x.is_void AND (x.slot = 0 OR i.id IS NOT NULL)
     UNION ALL
     SELECT {{ slot_of('x.change') }}, 0, x.client, x.topic, {{ slot_of('x.change') }}, {{ n_of('x.change') }},
         x.final_epoch,
@@ -319,7 +319,15 @@ FROM (
     FROM {{ ref('subscription_ends') }} x
     SEMI JOIN {{ ref('needed_changes') }} USING (client, topic, change)
     LEFT JOIN {{ ref('dropped_sessions') }} d ON d.client = x.client AND d.epoch = x.final_epoch
-    WHERE x.final_epoch IS NOT NULL AND (x.is_reset OR d.epoch IS NOT NULL))
+    WHERE x.final_epoch IS NOT NULL AND (x.is_reset OR d.epoch IS NOT NULL)
+    UNION ALL
+    -- No other station need log an end that the host confirmed before it failed over. Without its session, it is certain.
+    SELECT x.station, x.wall, x.client, x.topic, x.slot, x.n, x.epoch, x.cursor, x.last, 2
+    FROM {{ ref('logged_ends') }} x
+    SEMI JOIN {{ ref('dropped_sessions') }} d ON d.client = x.client AND d.epoch = x.epoch
+    SEMI JOIN {{ ref('subscription_ends') }} e
+        ON e.client = x.client AND e.topic = x.topic AND e.epoch = x.epoch AND e.final_epoch IS NULL
+    WHERE x.is_unconfirmed AND NOT x.is_stale AND NOT x.is_void)
 ORDER BY source, client, epoch, cursor, slot, n, wall, station
 
 -- query carried_posted if any('posts')

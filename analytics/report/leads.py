@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions, SendInfo
@@ -70,7 +71,8 @@ def lead(finding: Mapping[str, Any], positions: Positions, names: Names) -> str:
     message, other = (_described(positions.send_info_of(finding, each), finding, names) for each in ("", "other_"))
     if finding["kind"] == "not_sent" and not finding["slot"]:
         message = f"{counted(finding['count'], 'message')} {_when(finding['wall'])}"
-    return LEADS[finding["kind"]].format(
+    is_possible_loss = LEADS[finding["kind"]] == _MISSED and finding["severity"] == UNDECIDED
+    return LEADS["unverified" if is_possible_loss else finding["kind"]].format(
         who=f"host {host}" if host else f"station {names.station(finding['station'])}",
         message=message,
         other=other,

@@ -233,7 +233,8 @@ CAUSES = (
 """The column `cause` of `MISSED` is an index into this tuple, so append new causes at the end. They are described in
 docs/internals/delta-causal.md."""
 
-UNCOUNTED_ACK = {name: kind for name, kind in EVENTS[ACK].items() if name not in ("span", "count", "digest")}
+ACK_COUNT = ("span", "count", "digest")
+UNCOUNTED_ACK = {name: kind for name, kind in EVENTS[ACK].items() if name not in ACK_COUNT}
 """The columns of `ACK` up to release 0.5.0. Readers take the others as 0."""
 NO_COUNT = (-1, 0, 0)
 """The `span`, `count` and `digest` of an `ACK` for which the station has no record of its frames."""

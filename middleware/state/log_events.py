@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from roamcast.middleware.model.delivery_log import (
+    ACK,
     BEFORE,
     DUPLICATE,
     ENDED,
     ENROLLED,
     EXPIRY,
     MEMBER,
+    NO_COUNT,
     ORDER,
     SESSION,
     SUBSCRIBED,
@@ -91,5 +93,7 @@ def begin_log(station: StationState) -> None:
             station.log(SUBSCRIBED, *record.host_id, topic, sub.slot, sub.n)
         if record.session_epoch:
             log_session(station, record, 0, 0, record.gap)
+            if record.session_confirmed:
+                station.log(ACK, *record.host_id, record.session_epoch, record.stream.base_cursor, *NO_COUNT)
         else:
             log_enrolled(station, record)

@@ -11,7 +11,7 @@ from array import array
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT
+from roamcast.middleware.model.delivery_log import ACK, ACK_COUNT, EVENTS, INTS, TEXT
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import (
     ENDPOINT_BYTES_MAX,
@@ -319,11 +319,16 @@ def _check_rows(reader: Reader, columns: Columns, name: str, kind: str, rows: in
 
 
 def join(blocks: list[Columns], event: str) -> Columns:
-    """Concatenate an event's columns over several blocks. A column that some block lacks is None."""
+    """Concatenate an event's columns over several blocks. A column that some block lacks is None.
+
+    The count of an `ack` is 0 in such a block instead, because an upgraded station continues its open segment.
+    """
     joined = Columns()
     for name, kind in columns_of(event).items():
         for key in (name, name + LENGTH) if kind == INTS else (name,):
             parts = [columns.get(key) for columns in blocks]
+            if event == ACK and key in ACK_COUNT:
+                parts = [columns.get(key) or bytes(len(columns[SEQ] or b"")) for columns in blocks]
             if any(part is None for part in parts):
                 joined[key] = None
             elif kind == TEXT:

@@ -90,8 +90,8 @@ def test_unknown_columns_and_events_are_skipped() -> None:
     }
     segment = read_segment(HEAD + data_block(plain))
     assert (segment.status, segment.events, segment.names) == ("open", 3, {"ack", "later"})
-    assert {name: column and list(column) for name, column in segment.columns(ACK).items()} == {
-        **dict.fromkeys(("span", "count", "digest")),
+    assert {name: list(column) for name, column in segment.columns(ACK).items()} == {
+        **{name: [0] for name in ("span", "count", "digest")},
         "seq": [1],
         "wall": [9],
         "host": [1],
@@ -100,6 +100,12 @@ def test_unknown_columns_and_events_are_skipped() -> None:
         "c": [5],
     }
     assert segment.columns("later") == {}
+
+
+def test_a_segment_that_an_older_release_began_keeps_its_later_counts() -> None:
+    counted = GOOD_ACK | {"seq": numbers(2, 3), "span": numbers(4, 5)}
+    segment = read_segment(HEAD + data_block({ACK: GOOD_ACK}) + data_block({ACK: counted}))
+    assert list(segment.columns(ACK)["span"]) == [0, 0, 4, 5]
 
 
 def test_missing_columns_are_none() -> None:

@@ -1,0 +1,172 @@
+"""Histories in which the comparison of counts must neither accuse a correct station nor miss a faulty one."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.analytics.logged_group import LoggedGroup
+from tests.unit.middleware.custody.on_topics import configure
+from tests.unit.middleware.failover.group import entries
+
+
+def subscribed(**homes):
+    net = LoggedGroup(1, 2, 3)
+    a, w = net.attach(**homes)
+    a.subscribe()
+    net.run(12 * SECOND)
+    return net, a, w
+
+
+def findings(net):
+    return [kinds for kinds, _ in net.audited()]
+
+
+def publish_contested(net, w):
+    """Station 1 refuses the message, and station 2 accepts it."""
+    configure(net, 1, mute=[w])
+    net.hold = lambda source, target, frame: 1 in (source, target)
+    w.misses = (Uack, Msg)
+    w.publish("contested")
+    w.misses = ()
+    w.move(2)
+    net.wait_for(lambda: w.receipts == {1: "stored"})
+    net.release()
+    net.run(60 * SECOND)
+
+
+@pytest.mark.parametrize("is_next_day", [False, True])
+def test_a_subscription_stays_ended_after_a_failover(is_next_day) -> None:
+    net, a, w = subscribed(a=1, w=2)
+    configure(net, deny=[a])
+    net.run(30 * SECOND)
+    if is_next_day:
+        net.next_day()
+    net.kill(1)
+    net.run(15 * SECOND)
+    net.start(1)
+    configure(net, deny=[a])
+    net.run(10 * SECOND)
+    for _ in range(2):
+        net.next_day()
+        w.publish("withheld")
+        w.send("direct", "a")
+    assert findings(net) == [[]] * (3 + is_next_day)
+
+
+def test_a_contested_message_is_not_kept_for_a_host_of_another_station() -> None:
+    net, a, w = subscribed(a=1, w=1)
+    a.suspend()
+    publish_contested(net, w)
+    a.move(2)
+    w.send("direct", "a")
+    assert a.got == ["+t", "direct"]
+    assert findings(net) == [[]]
+
+
+def test_a_contested_message_that_waits_overnight_is_a_surplus() -> None:
+    net, a, w = subscribed(a=2, w=1)
+    a.suspend()
+    publish_contested(net, w)
+    net.next_day()
+    a.move(2)
+    assert a.got == ["+t", "contested"]
+    assert findings(net) == [[], ["sent_extra"]]
+
+
+@pytest.mark.parametrize(
+    ("in_flight", "kinds", "reason"), [(1, ["sent_other"], "mismatch"), (2, [], "subscription_ended")]
+)
+def test_an_omission_among_optional_messages_is_never_counted(monkeypatch, in_flight, kinds, reason) -> None:
+    net, a, w = subscribed(a=1, w=2)
+    a.acknowledges = False
+    emit = Downlink._emit
+    for _ in range(in_flight):
+        w.publish("in flight")
+    with monkeypatch.context() as patch:
+        patch.setattr(Downlink, "_emit", lambda self, channels, prev, last, _: emit(self, channels, prev, last, []))
+        w.send("omitted", "a")
+    configure(net, deny=[a])
+    net.run(3 * SECOND)
+    a.acknowledge()
+    assert "omitted" not in a.got
+    assert net.audited() == [(kinds, {reason: 1})]
+
+
+def test_a_topic_message_from_before_the_log_waits_overnight() -> None:
+    net = LoggedGroup(1)
+    a, w = net.attach(a=1, w=1)
+    a.subscribe()
+    net.run(12 * SECOND)
+    a.suspend()
+    w.publish("waiting")
+    net.logs.clear()
+    net.tick(1, lambda core: core.begin_log())
+    net.next_day()
+    a.move(1)
+    assert findings(net) == [[], []]
+
+
+def test_a_subscription_crosses_an_expiry() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    (a,) = net.attach(a=1)
+    net.hold, a.misses = entries(of=1), (Uack, Msg, Welcome)
+    a.subscribe()
+    net.tick(3, lambda core: core.expiry.expire(core.station.registry.state(a.number), "a test"))
+    net.wait_for(lambda: net.cores[1].station.registry.state(a.number).all_ended_in)
+    a.misses = ()
+    a.move(2)
+    net.wait_for(lambda: "+t" in a.got)
+    net.drain()
+    assert findings(net) == [["discontinuity"]]
+
+
+either_night = pytest.mark.parametrize("night", [0, 1], ids=["before midnight", "after midnight"])
+
+
+def assert_inferred_once(net, a, w, night, reason):
+    if night == 0:
+        a.acknowledge()
+    net.next_day()
+    a.acknowledge()
+    net.run(2 * SECOND)
+    w.publish("withheld")
+    w.send("later", "a")
+    assert net.audited() == [([], {reason: 1} if each == night else {}) for each in range(2)]
+
+
+@either_night
+def test_a_subscription_ends_with_a_message_in_flight(night) -> None:
+    net = LoggedGroup(1, 2, 3)
+    a, w = net.attach(a=1, w=3)
+    a.subscribe()
+    net.run(2 * SECOND)
+    a.acknowledges = False
+    w.publish("in flight")
+    w.send("direct", "a")
+    configure(net, deny=[a])
+    net.run(3 * SECOND)
+    assert_inferred_once(net, a, w, night, "subscription_ended")
+    assert a.got == ["+t", "in flight", "direct", "SubscriptionEnded", "later"]
+
+
+@either_night
+@pytest.mark.parametrize(("refuser", "first"), [(1, ["+t", "in flight"]), (2, ["-t"])])
+def test_one_station_accepts_a_subscription_and_another_refuses_it(night, refuser, first) -> None:
+    net = LoggedGroup(1, 2, 3)
+    a, w = net.attach(a=1, w=2)
+    configure(net, refuser, deny=[a])
+    net.hold = lambda source, target, frame: 1 in (source, target)
+    a.misses = (Uack, Msg)
+    a.subscribe()
+    a.misses, a.acknowledges = (), False
+    a.move(2)
+    net.wait_for(lambda: a.got)
+    w.publish("in flight")
+    w.send("direct", "a")
+    net.release()
+    net.run(5 * SECOND)
+    assert_inferred_once(net, a, w, night, "subscription_contested")
+    assert a.got == [*first, "direct", "SubscriptionEnded", "later"]
