@@ -13,11 +13,14 @@ FROM {{ ref('doubts') }} WHERE client IS NULL
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
 -- station is still running, that session may have gone on after the gap, until the next restatement. No session
--- precedes its host's ENROL entry.
+-- precedes its host's ENROL entry. A predecessor is settled, and not hidden, if the session's carried copy omits it.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, coalesce(max(p.wall), min(e.sent_at)) AS last_known
     FROM {{ ref('logged_sessions') }} s
     SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
+    ANTI JOIN (
+        SELECT client, epoch FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
+        WHERE seg = 0 AND previous_epoch = 0) k ON k.client = s.client AND k.epoch = s.epoch AND s.previous_epoch <> 0
     LEFT JOIN {{ ref('logged_sessions') }} p
         ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
     LEFT JOIN (
@@ -182,13 +185,17 @@ GROUP BY a.client, a.epoch
 
 -- view clients_touched_by_gaps
 -- One row for each client and each reason for which a gap may hide part of its history. The client had a session at the
--- gap's station, was handed off to it or was enrolled there; or an earlier night has carried the doubt; or the start of
--- one of its sessions is in no log. The doubt ends when the host acknowledges something after `gap_end`, or in session
--- `epoch` or a later one.
+-- gap's station, was handed off to it, or joined or was enrolled there; or an earlier night has carried the doubt; or
+-- the start of one of its sessions is in no log. The doubt ends when the host acknowledges something after `gap_end`,
+-- or in session `epoch` or a later one.
 WITH visits AS (
     SELECT client, station, epoch + 1 AS epoch, wall, 'it had a session at' AS what FROM {{ ref('logged_sessions') }}
     UNION ALL
     SELECT client, successor, epoch + 1, wall, 'it was handed off to' FROM {{ ref('handoffs') }}
+    UNION ALL
+    SELECT client, slot, 0, sent_at, 'a new device joined at'
+    FROM {{ ref('entries') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client)
+    WHERE kind = {{ Kind.JOIN }} AND client IS NOT NULL
     UNION ALL
     SELECT client, shiftright(host, 32), 0, NULL, 'it was enrolled at'
     FROM {{ ref('clients') }} ANTI JOIN {{ ref('logged_sessions') }} USING (host))

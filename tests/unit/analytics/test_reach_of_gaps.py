@@ -1,7 +1,8 @@
-"""In a run over all logs, a missing segment explains what it can hide, and nothing else."""
+"""A missing segment explains what it can hide, and nothing else."""
 
 from __future__ import annotations
 
+from roamcast.analytics.model.days import DAY
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
@@ -56,3 +57,28 @@ def test_a_log_that_ends_early_may_explain_the_restatement_of_another_station() 
     report = audit(each for each in world.days(3) if each.station == 1 or each.header["seq"] == 1)
     assert of_severity(report, "violation") == []
     assert "restatement_differs" in {row["kind"] for row in of_severity(report, "undecided")}
+
+
+def hosts_in_doubt(world: RestatingWorld) -> set[object]:
+    """Return the undecided hosts of the third night, which lacks the log of station 2."""
+    _, _, night = world.nights(without=[(2, 2)])
+    return {row["host"] for row in of_severity(night.report, "undecided")} - {""}
+
+
+def test_a_gap_does_not_hide_a_session_that_an_earlier_night_has_settled() -> None:
+    world = RestatingWorld((A, B))
+    world.next_day()
+    world.attach(A, 1)
+    world.now += DAY - world.now % DAY - 60_000_000
+    world.traffic(A, B)  # so that the next night reads the session's segment again
+    world.next_day()
+    assert hosts_in_doubt(world) == {"bob"}
+
+
+def test_a_gap_may_hide_all_sessions_of_a_new_device() -> None:
+    world = RestatingWorld((A, B))
+    for _ in range(2):
+        world.next_day()
+    world._make(2, Kind.JOIN, A, INCARNATION[A] + 1, 1, (0, 0), 0)
+    world.replicate()
+    assert hosts_in_doubt(world) == {"ann", "bob"}
