@@ -123,7 +123,7 @@ class Group:
             "member": self._members(station),
             "session": sessions,
             "order": columns,
-            "ack": acks | _stretches(columns, sessions, acks),
+            "ack": {**acks, **_stretches(columns, sessions, acks)},
         }
         # The first day has a restatement too, as after a restart, so that it costs what any night does.
         days = [self._restatement(station, events, day * DAY or HOUR // 2) for day in range(self.shape.days)]
