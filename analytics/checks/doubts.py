@@ -23,6 +23,9 @@ RESTS_ON_ABSENCE = frozenset(
 )
 """The findings that rest on an absence from a log. They are undecided while their host is in doubt."""
 
+SHORT_COUNTS = ("not_sent", "sent_other")
+"""The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
+
 _CHECKED_ELSEWHERE = ("journal_ahead", "origin_log_missing")
 """The causes that have their own findings, and that say nothing about which part of a log is missing."""
 
@@ -161,6 +164,6 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)
-    if finding["kind"] in ("not_sent", "sent_other"):  # only a gap can hide that a message was not owed after all
+    if finding["kind"] in SHORT_COUNTS:
         return doubt.cause not in (BELOW_WINDOW, "journal_ahead") and (is_in_time or doubt.affects_day)
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)

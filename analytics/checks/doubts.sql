@@ -13,14 +13,14 @@ FROM {{ ref('doubts') }} WHERE client IS NULL
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
 -- station is still running, that session may have gone on after the gap, until the next restatement. No session
--- precedes its host's ENROL entry. A predecessor is settled, and not hidden, if the session's carried copy omits it.
+-- precedes its host's ENROL entry. A predecessor is settled, and not hidden, if the carried sessions begin after it.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, coalesce(max(p.wall), min(e.sent_at)) AS last_known
     FROM {{ ref('logged_sessions') }} s
     SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
     ANTI JOIN (
         SELECT client, epoch FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
-        WHERE seg = 0 AND previous_epoch = 0) k ON k.client = s.client AND k.epoch = s.epoch AND s.previous_epoch <> 0
+        WHERE seg = 0 AND previous_epoch = 0) k ON k.client = s.client AND k.epoch >= s.epoch AND s.previous_epoch <> 0
     LEFT JOIN {{ ref('logged_sessions') }} p
         ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
     LEFT JOIN (

@@ -10,11 +10,11 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
--- A station may omit a contested message. It also omits a direct message whose body was lost with its origin, and no
--- log says which stations had a body. The finding is undecided if such messages can account for it.
+-- Besides the omissible messages, a station omits a direct message whose body was lost with its origin, and no log
+-- says which stations had a body. The finding is undecided if such messages can account for it.
 -- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
 WITH omissible AS (
-    SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_contested) AS is_contested
+    SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_omissible) AS is_omissible
     FROM {{ ref('differing_claims') }} c
     JOIN {{ ref('mismatched_counts') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.high = c.high
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
@@ -22,15 +22,16 @@ WITH omissible AS (
     LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
     LEFT JOIN (SELECT slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY slot) e ON e.slot = x.slot
     {% endif %}
-    WHERE c.is_contested {{ 'OR e.wall <= d.wall' if lost }}
+    WHERE c.is_omissible {{ 'OR e.wall <= d.wall' if lost }}
     GROUP BY c.client, c.epoch, c.high, u.position)
 SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
     if(excused >= count, concat(', perhaps because ',
-        if(is_contested, 'another station had refused the sender', 'a body was lost with its station')), '') AS remark
+        if(is_omissible, 'of a refusal at another station or a delivery to an earlier device',
+            'a body was lost with its station')), '') AS remark
 FROM (
     SELECT d.client, d.station, d.epoch, d.wall, u.id AS message,
         coalesce(u.place, d.other_place) AS other_place, coalesce(u.place, d.place) AS place,
-        if(u.id IS NULL, d.owed - d.sent, 1) AS count, o.count AS excused, o.is_contested,
+        if(u.id IS NULL, d.owed - d.sent, 1) AS count, o.count AS excused, o.is_omissible,
         if(u.id IS NULL,
             concat(d.owed - d.sent, ' of the ', d.owed, ' messages at positions ', d.first_position, ' to ', d.high),
             concat({{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position)) AS what

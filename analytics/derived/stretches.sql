@@ -12,7 +12,7 @@ WHERE {{ is_compared() }}
 
 -- view stretch_claims
 -- One row for each claim within a stretch, which ends at the position `high`, with its part of the digest.
-SELECT client, epoch, station, stretch_end AS high, position, place, id,
+SELECT client, epoch, station, stretch_end AS high, position, place, id, message,
     (position % {{ DIGEST_MODULUS }} + {{ DIGEST_MODULUS }})
         * (({{ slot_of('id') }} * {{ SLOT_FACTOR }} + {{ n_of('id') }}) % {{ DIGEST_MODULUS }})
         % {{ DIGEST_MODULUS }} AS digest
@@ -29,28 +29,37 @@ FROM (
 GROUP BY client, epoch, station
 HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
 
--- view differing_claims
--- One row for each row of `stretch_claims` in those sessions. A station need not keep a message that `is_contested`.
-SELECT c.*, a.id IS NOT NULL AS is_contested
+-- table differing_claims
+-- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
+-- message, because it is contested, or because the host's earlier device has acknowledged it. That acknowledgement may
+-- reach the station after it has logged the new device's base.
+SELECT c.*, a.id IS NOT NULL OR i.client IS NOT NULL AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
+LEFT JOIN (
+    SELECT DISTINCT client, message
+    FROM {{ ref('inherited_messages') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client)) i
+    ON i.client = c.client AND i.message = c.message
 
 -- table differing_stretches if any('differing_sessions')
 -- One row for each stretch in which the station `sent` other entries than it `owed`. `lacking_digest` is the difference
 -- of the digests. A session whose start is in no log has no claims and no rows; doubts.sql reports it.
 --
--- `reason` is null if the stretch lacks exactly its contested messages, so that the count confirms the others.
--- Otherwise it is 'mismatch', unless the station sent more than it owed and one of the following explains that.
+-- `reason` is null if the stretch lacks exactly its omissible messages up to the position `omitted_until`, so that the
+-- count confirms the others. Otherwise it is 'mismatch', unless the station sent more and one of these explains that.
 -- - 'subscription_contested': another station refused the SUB, so its messages are allowed but not required.
 -- - 'subscription_ended': the same holds for the messages that were in flight when a subscription ended.
 -- - 'no_count': the host's next session reported these positions before midnight, and that night has settled them.
 WITH owed AS (
-    SELECT client, epoch, station, high, count(*) AS count, sum(digest) % {{ DIGEST_MODULUS }} AS digest,
-        sum(if(is_contested, 0, 1)) AS uncontested,
-        sum(if(is_contested, 0, digest)) % {{ DIGEST_MODULUS }} AS uncontested_digest
+    SELECT client, epoch, station, high, count(*) AS count, sum(digest) % {{ DIGEST_MODULUS }} AS digest
     FROM {{ ref('differing_claims') }}
     GROUP BY client, epoch, station, high),
+omissible AS (
+    SELECT client, epoch, high, position, count(*) OVER earlier AS count,
+        sum(digest) OVER earlier % {{ DIGEST_MODULUS }} AS digest
+    FROM {{ ref('differing_claims') }} WHERE is_omissible
+    WINDOW earlier AS (PARTITION BY client, epoch, high ORDER BY position ROWS UNBOUNDED PRECEDING)),
 reported AS (
     SELECT client, epoch, max(cursor) AS cursor
     FROM {{ ref('acks') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client, epoch)
@@ -60,7 +69,6 @@ differing AS (
     SELECT t.client, t.epoch, t.station, t.low, t.high, t.wall, t.count AS sent, coalesce(o.count, 0) AS owed,
         CAST((coalesce(o.digest, 0) - t.digest + {{ DIGEST_MODULUS }}) % {{ DIGEST_MODULUS }} AS BIGINT)
             AS lacking_digest,
-        t.count = o.uncontested AND t.digest = o.uncontested_digest AS lacks_only_contested,
         t.low < r.cursor OR (s.left_at > 0 AND s.left_at < {{ unaudited_from }}) AS was_reported
     FROM {{ ref('stretches') }} t
     SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = t.client AND d.epoch = t.epoch AND d.station = t.station
@@ -69,8 +77,9 @@ differing AS (
     LEFT JOIN reported r ON r.client = t.client AND r.epoch = t.epoch
     WHERE t.count <> coalesce(o.count, 0) OR t.digest <> coalesce(o.digest, 0))
 SELECT d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.lacking_digest,
+    max(m.position) AS omitted_until,
     CASE
-        WHEN bool_or(d.lacks_only_contested) THEN NULL
+        WHEN max(m.position) IS NOT NULL THEN NULL
         WHEN d.sent <= d.owed THEN 'mismatch'
         {% if any('subscription_ends') %}
         WHEN min(x.epoch) = 0 THEN 'subscription_contested'
@@ -80,6 +89,8 @@ SELECT d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.la
         ELSE 'mismatch'
     END AS reason
 FROM differing d
+LEFT JOIN omissible m ON m.client = d.client AND m.epoch = d.epoch AND m.high = d.high
+    AND m.count = d.owed - d.sent AND m.digest = d.lacking_digest
 {% if any('subscription_ends') %}
 LEFT JOIN (SELECT * FROM {{ ref('subscription_ends') }} JOIN {{ ref('changes') }} USING (client, topic, change)) x
     ON x.client = d.client AND greatest({{ place('x.epoch', 'x.cursor') }}, x.place) < {{ place('d.epoch', 'd.high') }}
@@ -89,12 +100,13 @@ GROUP BY d.client, d.epoch, d.station, d.low, d.high, d.wall, d.sent, d.owed, d.
 
 -- table unsent_claims if any('differing_stretches', 'sent < owed')
 -- One row for each claim that is known not to have been sent, and so is no delivery. The digests identify it if its
--- stretch lacks all claims, only this one, or only the contested ones.
+-- stretch lacks all claims, only this one, or only the first omissible ones.
 SELECT c.client, c.epoch, c.station, c.high, c.position, c.place, c.id
 FROM {{ ref('differing_claims') }} c
 JOIN {{ ref('differing_stretches') }} d
     ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.high
-WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest) OR (d.reason IS NULL AND c.is_contested)
+WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
+    OR (c.is_omissible AND c.position <= d.omitted_until)
 
 -- view inferred_claims
 -- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or

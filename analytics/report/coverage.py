@@ -8,6 +8,7 @@ from typing import Any
 
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.doubts import LOG_LOST, Doubt
+from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report.formatting import count, counted, listed, shown
 from roamcast.analytics.report.names import Names
 
@@ -32,8 +33,8 @@ OPTIONAL = {
 def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
     """Return the entry `coverage` of report.json. A night that `is_waiting` has not given up on missing logs."""
     # A run over all logs is undecided without the end of a lost log, although its checks take that gap as ended.
-    findings = [] if report.options.until else report.findings.select(["kind", "station"]).to_pylist()
-    lost = {row["station"] for row in findings if row["kind"] == LOG_LOST}
+    findings = report.findings.select(["kind", "severity", "station", "count"]).to_pylist()
+    lost = {row["station"] for row in findings if row["kind"] == LOG_LOST and not report.options.until}
     doubts = [
         replace(doubt, affects_day=True) if not doubt.host and doubt.station in lost else doubt
         for doubt in report.doubts
@@ -55,7 +56,8 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
     }
-    return content | {"sentence": _sentence(content, [doubt for doubt in doubts if not doubt.host])}
+    unsent = sum(row["count"] for row in findings if (row["kind"], row["severity"]) == ("not_sent", VIOLATION))
+    return content | {"sentence": _sentence(content, unsent, [doubt for doubt in doubts if not doubt.host])}
 
 
 def describe(entry: Mapping[str, Any]) -> str:
@@ -103,9 +105,10 @@ def _about_deliveries(content: Mapping[str, Any]) -> str:
     return text
 
 
-def _sentence(content: Mapping[str, Any], gaps: list[Doubt]) -> str:
+def _sentence(content: Mapping[str, Any], unsent: int, gaps: list[Doubt]) -> str:
     hosts, deliveries = content["hosts"], content["deliveries"]
-    text = _about_deliveries(content)
+    text = f"{counted(unsent, 'message was', 'messages were')} owed and never sent. " if unsent else ""
+    text += _about_deliveries(content)
     if hosts["unchecked"]:
         text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full"
         more = counted(deliveries["unchecked"], "further delivery", "further deliveries")

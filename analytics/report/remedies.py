@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE
+from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE, SHORT_COUNTS
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.report.formatting import listed, shown
@@ -100,7 +100,8 @@ class Remedies:
     def _follows_from_gap(self, rows: Rows) -> bool:
         if rows[0]["severity"] != UNDECIDED or all(doubt.host for doubt in self._report.doubts):
             return False
-        return rows[0]["kind"] in {*RESTS_ON_ABSENCE, "evidence", "unverified", "send_lost", "stamp_understated"}
+        kinds = {*RESTS_ON_ABSENCE, *SHORT_COUNTS, "evidence", "unverified", "send_lost", "stamp_understated"}
+        return rows[0]["kind"] in kinds
 
     def _stations(self, rows: Rows) -> str:
         """Return the stations that must upload. Other findings than `CAUSES` may be at one that has done so."""

@@ -5,14 +5,16 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import NO_COUNT, place
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld
 from tests.unit.analytics.night_series import delivered, found, nights
+from tests.unit.analytics.reports import about
 from tests.unit.analytics.restating_world import RestatingWorld
-from tests.unit.analytics.topic_world import TOPIC
+from tests.unit.analytics.topic_world import TOPIC, reinstall
 
 
 def inferred(report):
@@ -53,6 +55,7 @@ def test_one_omitted_message_is_named_and_is_no_delivery(index) -> None:
     [night] = world.nights()
     assert (night.report.verdict, found(night)) == ("violated", [("not_sent", "ann", messages[index])])
     assert (delivered(night), inferred(night.report)) == (3, {"mismatch": 2})
+    assert summary(night, about())["coverage"]["sentence"].startswith("1 message was owed and never sent.")
 
 
 def test_a_backlog_of_an_earlier_day_that_was_not_sent_at_all_is_listed() -> None:
@@ -168,3 +171,30 @@ def test_an_absurd_count_does_not_stop_the_audit(values) -> None:
     world = CountingWorld()
     world.log(1, "ack", A, INCARNATION[A], 1, world.acked[A], *values)
     assert audit(world.segments()).verdict == "undecided"
+
+
+@pytest.mark.parametrize(("kept", "verdict"), [((2, 3), "clean"), ((0, 3), "undecided"), ((0, 1, 2), "violated")])
+def test_a_new_device_need_not_get_what_the_old_one_has_acknowledged(monkeypatch, kept, verdict) -> None:
+    world = CountingWorld()
+    floor = list(world.vector[2])
+    for _ in range(3):
+        world.send(C)
+    world.deliver_all()
+    reinstall(world, monkeypatch, floor)
+    world.send(C)
+    world.replicate()
+    world.ack(B, lambda entries: [entries[index] for index in kept])
+    assert audit(world.segments()).verdict == verdict
+
+
+def test_a_shortfall_that_a_missing_segment_may_explain_is_no_reason_to_resend() -> None:
+    world = CountingWorld()
+    world.attach(A, 2)
+    world.attach(A, 1)
+    world.traffic()
+    world.ack(A, lambda entries: entries[:1])
+    [night] = world.nights(without=[(2, 0)])
+    [group] = (each for each in summary(night, about())["findings"] if each["kind"] == "not_sent")
+    assert group["severity"] == "undecided"
+    assert group["remedy"].startswith("Fix the root cause first")
+    assert group["examples"][0]["lead"].startswith("host ann may have missed")
