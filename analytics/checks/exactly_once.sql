@@ -272,10 +272,17 @@ FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.sessio
 -- check missing if any('skipped_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}
 -- Finds a lost message: a host went past a message that it had to receive, never acknowledged it, and was not notified
--- of a gap.
+-- of a gap. `station` is that of the session which covers it, or else the one that counts it as acknowledged.
 -- Example: ada broadcasts m while bob is away. He returns at station 2, whose base for his session already covers m.
-SELECT client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
-WHERE outcome = 'missing' AND NOT by_journal
+SELECT k.client, k.message, k.place, k.wall, k.reason,
+    {{ 'coalesce(k.station, c.station)' if any('journals') else 'k.station' }} AS station
+FROM {{ ref('skipped_undelivered') }} k
+{% if any('journals') %}
+LEFT JOIN (
+    SELECT client, message, min(station) AS station FROM {{ ref('journal_claims') }} WHERE acked AND log IS NULL
+    GROUP BY client, message) c ON c.client = k.client AND c.message = k.message
+{% endif %}
+WHERE k.outcome = 'missing' AND NOT k.by_journal
 
 -- check unverified if any('skipped_undelivered')
 -- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
