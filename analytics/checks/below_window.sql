@@ -80,7 +80,7 @@ SELECT client, NULL, 0 FROM {{ ref('clients') }} SEMI JOIN {{ ref('missing_from_
 --
 -- A backlog that was not carried affects every day on which the client or a later incarnation advances, until that
 -- `is_past` the settled entries. The delivery of an unsettled entry shows this, and so does an acknowledged position or
--- a base beyond the settled entries.
+-- a base beyond the settled entries. A return that is notified of a gap is no advance, nor is the position it reports.
 WITH affected AS (
     SELECT u.*, c.host, coalesce(i.turn, 0) AS turn
     FROM {{ ref('uncarried_clients') }} u JOIN {{ ref('clients') }} c ON c.client = u.client
@@ -91,10 +91,12 @@ attended AS (
     JOIN {{ ref('logged_sessions') }} s ON s.client = i.client AND s.seen),
 unsettled AS (SELECT station, min(position) AS position FROM {{ ref('placements') }} GROUP BY station),
 advances AS (
-    SELECT s.affected_client, a.wall, coalesce(a.cursor >= x.position - 1, false) AS is_past, false AS is_notified
+    SELECT s.affected_client, a.wall, coalesce(a.cursor >= x.position - 1, false) AS is_past,
+        g.client IS NOT NULL AS is_notified
     FROM attended s
     JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor > 0
     LEFT JOIN unsettled x ON x.station = s.station
+    LEFT JOIN {{ ref('logged_sessions') }} g ON g.client = a.client AND g.wall = a.wall AND g.gap AND a.is_hello
     UNION ALL
     SELECT s.affected_client, min(d.wall), true, false
     FROM attended s JOIN {{ ref('claims') }} d ON d.client = s.client AND d.epoch = s.epoch

@@ -26,6 +26,8 @@ RESTS_ON_ABSENCE = frozenset(
 SHORT_COUNTS = ("not_sent", "sent_other")
 """The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
 
+_LOSSES = ("missing", "claim_not_given", *SHORT_COUNTS)
+
 _CHECKED_ELSEWHERE = ("journal_ahead", "origin_log_missing")
 """The causes that have their own findings, and that say nothing about which part of a log is missing."""
 
@@ -135,9 +137,12 @@ def unchecked_hosts(doubts: Iterable[Doubt], roster: Roster) -> Iterator[Finding
 
 
 def downgraded(
-    findings: Iterable[Finding], doubts: Iterable[Doubt], roster: Roster, options: Options
+    findings: Iterable[Finding], doubts: Iterable[Doubt], roster: Roster, options: Options, intact_until: int
 ) -> Iterator[Finding]:
-    """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day."""
+    """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day.
+
+    A log that merely ends early explains no loss that a station's event shows before the time `intact_until`.
+    """
     by_host: dict[int, list[Doubt]] = defaultdict(list)
     for doubt in doubts:
         by_host[doubt.host].append(doubt)
@@ -146,6 +151,8 @@ def downgraded(
         if finding.get("severity") == EARLIER:
             continue
         own = by_host[roster.clients[finding["client"]][0]] if "client" in finding else []
+        if finding["kind"] in _LOSSES and finding.get("station") and finding["wall"] < intact_until:
+            own = [doubt for doubt in own if doubt.cause != "origin_log_missing"]
         causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding

@@ -48,7 +48,8 @@ def run_all_checks(
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
-    found = [*downgraded(found, doubts, roster, options), *unchecked_hosts(doubts, roster)]
+    intact_until = _intact_until(found, loaded, options)
+    found = [*downgraded(found, doubts, roster, options, intact_until), *unchecked_hosts(doubts, roster)]
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.findings([*key_findings, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
@@ -119,12 +120,26 @@ def _check_files(workspace: Workspace, loaded: LoadedFiles, roster: Roster, opti
     return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
-def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
+def _intact_until(findings: Sequence[Finding], loaded: LoadedFiles, options: Options) -> int:
+    """Return the time up to which the logs that lack their own last entries have everything, by any clock.
+
+    It is 0 in a night, which cuts off each log by its own clock, however wrong that is.
+    """
+    reach = _reach(loaded, options)
+    short = (row for row in findings if row["kind"] == "origin_log_missing" and not options.until)
+    return min((min(row["wall"], reach.get(row["station"], 0)) - options.margin for row in short), default=0)
+
+
+def _reach(loaded: LoadedFiles, options: Options) -> dict[int, int]:
     reach: dict[int, int] = {}
     for file in loaded.segments:
         if file.station and file.status != FORGED:
             end = max(file.closed, file.wall_last)
             reach[file.station] = max(reach.get(file.station, 0), min(end, options.until or end))
+    return reach
+
+
+def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
     gaps = sorted(gaps, key=lambda gap: gap.until)
     of_day = {gap.station: NEVER for gap in gaps if gap.affects_day}
     return Evidence(
@@ -132,5 +147,5 @@ def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Seque
         gap_ends={gap.station: gap.until + options.margin for gap in gaps if gap.until <= options.since} | of_day,
         last_unknown={gap.station: gap.last_unknown for gap in gaps if gap.last_unknown},
         ended=options.before.ended | set(roster.cuts),
-        reach=reach,
+        reach=_reach(loaded, options),
     )
