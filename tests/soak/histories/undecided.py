@@ -48,7 +48,12 @@ def cause_of(row: Finding, result: Result, truth: Truth) -> str | None:
     if row["kind"] == "state_repaired":
         return None
     night = _Night(truth, *result.period)
-    return next(night.causes_for_host(row) if row["number"] else night.causes_for_station(row), None)
+    if not row["number"]:
+        return next(night.causes_for_station(row), None)
+    # A surplus is how the counts show a backlog that the same run has already called unknown for this host.
+    unknown = (each for each in result.findings if (each["kind"], each["number"]) == ("below_window", row["number"]))
+    rows = [row, *unknown] if row["kind"] == "sent_extra" else [row]
+    return next((cause for each in rows for cause in night.causes_for_host(each)), None)
 
 
 def _gaps(truth: Truth) -> Iterator[Gap]:
