@@ -30,6 +30,7 @@ def with_ends(before: LogContext, closed: Sequence[Mapping[str, Any]], since: in
         before,
         ended=before.ended | lost | {row["slot"] for row in closed if row["precedes_logs"]},
         retired=frozenset(row["slot"] for row in closed if row["heir"] != 0),
+        lost_at=dict(sorted((row["slot"], row["wall"]) for row in closed if row["heir"] == 0)),
     )
 
 
@@ -62,7 +63,7 @@ def segments(found: pa.Table, before: LogContext, until: int = 0) -> list[dict[s
 def _early(
     logs: Mapping[tuple[int, int], Mapping[int, list[dict[str, Any]]]], before: LogContext, until: int
 ) -> list[dict[str, Any]]:
-    """Return a finding for each station whose log neither reaches `until` nor continues on a later day."""
+    """Return a finding for each station whose log does not reach `until` or a later day, or outlast its loss."""
     last: dict[int, int] = defaultdict(int)
     for (slot, generation), by_seq in logs.items():
         for row in (row for same in by_seq.values() for row in same):
@@ -71,7 +72,7 @@ def _early(
     return [
         _finding("log_ends_early", slot, f"the log of station {slot} ends before the end of the day", wall=wall)
         for slot, wall in sorted(last.items())
-        if wall < until and slot not in before.ended | before.retired
+        if wall < until and wall <= before.lost_at.get(slot, until) and slot not in before.ended | before.retired
     ]
 
 

@@ -45,6 +45,8 @@ class LogContext:
     """The segments that one of a later day continues, so that their logs reach the end of the day."""
     read_from: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """(slot, generation) -> the first segment that the run needs. It may precede the head."""
+    lost_at: Mapping[int, int] = field(default_factory=dict)
+    """The time at which the last station logged the loss of each lost one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,12 +16,13 @@ from tests.unit.analytics.reports import about
 HEIR, LOST = 1, 0
 
 
-def two_nights(heir: int) -> list[Night]:
+def two_nights(heir: int, outlasts: int = 0) -> list[Night]:
     """Station 2 ends at noon, and station 1 goes on; then a day on which nothing happens."""
     world = story()
     world.log(1, "closed", 2, heir, len([n for slot, n in world.rows if slot == 2]))
     line = world.segments(size=1000)
     one, other = line
+    other.closed += outlasts
     one.closed = NOON + simulated.DAY
     one.header["peers"] = {2: (1, other.end)}  # type: ignore[index]
     header = {"slot": 1, "id": "station1", "seq": 2, "prev": one.end, "opened": NOON + simulated.DAY // 2}
@@ -33,6 +34,10 @@ def two_nights(heir: int) -> list[Night]:
 
 def test_the_log_of_a_station_that_was_retired_ends_with_it() -> None:
     assert [night.report.verdict for night in two_nights(HEIR)] == ["clean", "clean"]
+
+
+def test_a_log_that_was_closed_after_the_loss_of_its_station_is_complete() -> None:
+    assert [night.report.verdict for night in two_nights(LOST, outlasts=1)] == ["clean", "clean"]
 
 
 def test_the_log_of_a_lost_station_is_missed_in_its_night_only() -> None:
