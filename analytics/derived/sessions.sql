@@ -87,10 +87,11 @@ WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED 
 -- table token_progress if any('token_bases')
 -- One row for each session that a later session continued with a resume token. `acked` and `given` are the positions up
 -- to which it was acknowledged and received according to that token, and `left_at` is when the later session began.
--- What the later base covers beyond the host's own report was skipped, so it does not count as delivered.
+-- What the later base covers beyond the host's own report was skipped, so it does not count as delivered. What the
+-- host reports as acknowledged counts even if that base is lower, so that its second delivery is a duplicate.
 WITH probes AS (
     SELECT p.session, p.client, t.session AS successor, t.wall, p.station, t.slot, v.is_ack,
-        least(t.given, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept ELSE t.acked END) AS had
+        least(t.given, greatest(t.acked, CASE WHEN NOT v.is_ack THEN t.received WHEN t.seen THEN t.kept END)) AS had
     FROM {{ ref('token_bases') }} t
     JOIN {{ ref('logged_sessions') }} p ON p.client = t.client AND p.epoch = t.previous_epoch
     CROSS JOIN (VALUES (true), (false)) AS v (is_ack))

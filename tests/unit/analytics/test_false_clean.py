@@ -13,7 +13,7 @@ from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE, EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity, story
+from tests.unit.analytics.audit_world import INCARNATION, NAMES, NOON, A, B, C, of_severity, resume, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER
@@ -242,3 +242,14 @@ def test_what_waits_in_a_spool_at_an_expiry_is_discarded_and_not_lost() -> None:
     expire(world)
     come_back(world)
     assert audit(world.segments()).findings.column("kind").to_pylist() == ["discarded", "discontinuity"]
+
+
+def test_a_repeat_of_what_only_the_resume_token_acknowledges_is_a_duplicate() -> None:
+    world = story()
+    before = world.received_vector(A)
+    world.send(B)
+    world.replicate()
+    resume(world, A, 1, before, acked=world.vector[2])
+    world.log(1, "token", A, INCARNATION[A], world.e[A], list(world.vector[2]))
+    world.ack(A)
+    assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["duplicate"]
