@@ -16,10 +16,12 @@ from roamcast.middleware.custody.arrival import Arrival
 from roamcast.middleware.delivery.downlink import Downlink, Entries
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import TOPIC_KINDS, Item, Kind, Row, entry, raised
+from roamcast.middleware.model.writes import PutRow
 from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.station import StationNode
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import pending_entries
 from roamcast.middleware.state.stream_state import StreamState
 from tests.soak.histories.simulation import Client, Days, Entry
@@ -165,12 +167,18 @@ class Fault:
     # ---- faults in frames ----
 
     def _patch_frames(self, patch: pytest.MonkeyPatch) -> None:
-        emit, send = Downlink._emit, StationNode._send_host
+        emit, send, persist = Downlink._emit, StationNode._send_host, StationState.persist
+        payloads: dict[Entry, bytes] = {}  # within a tick, a payload may be evicted and not yet on the disk
+
+        def persisting(station: StationState, *writes: Any) -> None:
+            payloads.update(
+                (each.row.id, each.row.item) for each in writes if isinstance(each, PutRow) and each.row.item
+            )
+            persist(station, *writes)
 
         def emitting(downlink: Downlink, channels: Sequence[Any], prev: int, last: int, entries: Entries) -> None:
             station = downlink.station
-            load = self._run.stations[station.own]._load
-            items = [decode_item(each.item or load(each.slot, each.n)) for _, each in entries]
+            items = [decode_item(each.item or payloads[each.slot, each.n]) for _, each in entries]
             for channel in channels:
                 changed = self._changed(IN_FRAMES, station.channels[channel], last, entries, items)
                 if changed is not None:
@@ -185,6 +193,7 @@ class Fault:
                 frame = frame if changed is None else replace(frame, entries=tuple(changed))
             send(node, channel, frame)
 
+        patch.setattr(StationState, "persist", persisting)
         patch.setattr(Downlink, "_emit", emitting)
         patch.setattr(StationNode, "_send_host", sending)
 
