@@ -32,13 +32,14 @@ WHERE d.position < 0 OR d.station = 0
 -- says host {host} received {message} by station {station}, but no station has logged that message
 -- Finds a delivery, in a spool or a journal, of an entry that no station has logged. It is undecided if the only copy
 -- may be in a log that is missing or was lost. Just before midnight it is not reported, because the entry may be in the
--- next day's log.
+-- next day's log. An entry that was lost with its station is never settled, so only the night of its delivery counts.
 -- Example: bob's spool lists entry 7 of station 1, whose complete log ends with entry 5.
 SELECT client, station, id AS message, place, wall,
     if({{ among(slot_of('id'), gaps_of_day | list + lost | list) }}
         OR {{ n_of('id') }} <= {{ lookup(slot_of('id'), last_unknown, 0) }}, 'undecided', 'violation') AS severity
 FROM {{ ref('explicit_deliveries') }}
 WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0) }} AND wall < {{ margin_start }}
+    AND NOT ({{ among(slot_of('id'), lost) }} AND wall BETWEEN 1 AND {{ unaudited_from - margin - 1 }})
 
 -- check below_window if floor and any('explicit_deliveries', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked

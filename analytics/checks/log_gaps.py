@@ -135,10 +135,14 @@ class _Log:
         return list({each.station: each for each in reversed(later)}.values())
 
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
-        """Return the gap of a lost station. Its open segment is lost with it, even if no finding shows that."""
+        """Return the gap of a lost station. Its open segment is lost with it, even if no finding shows that.
+
+        There is no gap if the station has closed a segment after the loss, and nothing else is missing.
+        """
         listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
         declared = max(row["wall"] for row in self.roster.station_ends if row["slot"] == self.slot)
-        if any(gap.is_final for gap in listed):
+        is_complete = not findings and any(file.closed > declared for file in self.files)
+        if is_complete or any(gap.is_final for gap in listed):
             return None
         first = self._first_segment(findings)
         is_new = not listed and self.slot not in self.options.before.ended and declared >= self.begin

@@ -54,11 +54,18 @@ def lacking_rows(audits: Audits) -> Iterator[Objection]:
         for each in truth.receipts:
             is_lacking = each.is_acknowledged and _key(truth, each) not in rows
             if is_lacking and (ack := truth.acknowledgement(each.client, each.place)):
-                result = audits.night_of(ack.wall) if results is audits.nights else audits.whole
+                result = audits.night_of(_due(truth, each, ack.wall)) if results is audits.nights else audits.whole
                 excuse = truth.why_not_owed(each) or _doubt(each, result)
                 if result is not audits.whole:
                     excuse = excuse or _reported_late(truth, each, ack.wall)
                 yield _objection("delivery without a row", result, each, excuse)
+
+
+def _due(truth: Truth, receipt: Receipt, reported_at: int) -> int:
+    """Return the time whose night must answer for a delivery. That is its report, unless its station was lost first."""
+    session = truth.sessions.get((receipt.client, receipt.place[0]))
+    is_hidden = session is not None and session.file.is_missing and session.station in truth.lost
+    return min(reported_at, truth.lost[session.station]) if is_hidden else reported_at
 
 
 def _key(truth: Truth, delivery: Row | Receipt) -> tuple[Client, Entry]:
