@@ -177,11 +177,11 @@ SELECT * FROM (SELECT *, sum(cost) OVER (ORDER BY cost, message) AS spent FROM c
 -- table candidates if any('suspects')
 -- One row for each suspect and each message that may be one of its effects, with that message's sender (`client`), its
 -- sequence number and the place at which it was sent.
-WITH stretches AS (
+WITH spans AS (
     SELECT s.message, k.slot, {{ pick('s.low', 'k.slot') }} AS low, {{ pick('s.high', 'k.slot') }} AS high
     FROM {{ ref('suspects') }} s CROSS JOIN {{ all_slots('k') }})
 SELECT DISTINCT r.message AS suspect, x.message, d.client, d.number, d.place
-FROM (SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM stretches WHERE low < high) r
+FROM (SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM spans WHERE low < high) r
 JOIN {{ ref('entries') }} x ON x.slot = r.slot AND {{ in_bucket('x.n', 'r.bucket') }} AND x.n > r.low AND x.n <= r.high
 LEFT JOIN {{ ref('sends') }} d ON d.client = x.client AND d.number = x.number AND x.is_sent
 

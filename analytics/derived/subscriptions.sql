@@ -394,7 +394,7 @@ WHERE b.low < b.high
 WITH reached AS (
     SELECT session, client, slot, max(final_base) OVER (PARTITION BY client, slot ORDER BY session) AS low
     FROM {{ ref('bases') }} WHERE seen),
-stretches AS (
+spans AS (
     SELECT r.session, r.client, r.slot, r.low,
         least(lead(r.low) OVER (PARTITION BY r.client, r.slot ORDER BY r.session), t.highest) AS high
     FROM reached r JOIN {{ ref('streams') }} t ON t.slot = r.slot),
@@ -403,7 +403,7 @@ audiences AS (
     UNION
     SELECT client, {{ TO_SENDER }}, client FROM {{ ref('changes') }}),
 bucketed AS (
-    SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM stretches JOIN audiences USING (client) WHERE low < high)
+    SELECT *, {{ buckets('low + 1', 'high') }} AS bucket FROM spans JOIN audiences USING (client) WHERE low < high)
 SELECT {{ 'DISTINCT' if any('wildcards') }} r.client, x.message, min(r.session) AS session
 FROM bucketed r JOIN {{ with_via(ref('entries'), 'target', any('wildcards')) }} x
     ON x.scope = r.scope AND x.via = r.target AND x.slot = r.slot AND {{ in_bucket('x.n', 'r.bucket') }}

@@ -19,7 +19,7 @@ WITH ends AS (
         SELECT client, topic, epoch, cursor, min(wall) AS wall
         FROM {{ ref('logged_ends') }} GROUP BY client, topic, epoch, cursor) l
         ON l.client = x.client AND l.topic = x.topic AND l.epoch = x.epoch AND l.cursor = x.cursor),
-candidates AS (
+permitted AS (
     SELECT p.client, p.message, x.is_contested, x.is_new
     FROM {{ ref('deciding_sessions') }} p
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
@@ -47,7 +47,7 @@ checked AS (
 SELECT reason, count(*) AS count
 FROM (
     SELECT if(bool_or(c.is_contested), 'subscription_contested', 'subscription_ended') AS reason
-    FROM candidates c
+    FROM permitted c
     ANTI JOIN checked k ON k.client = c.client AND k.message = c.message
     LEFT JOIN {{ ref('counted_messages') }} m ON m.message = c.message
     WHERE c.is_new OR m.message IS NOT NULL
