@@ -14,6 +14,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from roamcast.analytics.checks.doubts import SHORT_COUNTS
 from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.checks.run import run_all_checks
@@ -37,7 +38,7 @@ from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
 from roamcast.analytics.nightly.overtaking import backlog_order_findings
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
-_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", "not_sent", "sent_other")
+_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", *SHORT_COUNTS)
 """The findings that can occur again with the same host and message."""
 
 Entry = tuple[int, int]
