@@ -12,6 +12,7 @@ from tests.unit.analytics.audit_world import A, B, C, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.midnight import MIDNIGHT
 from tests.unit.analytics.reports import DAY
+from tests.unit.analytics.topic_world import attached_world
 
 
 def test_what_a_journal_has_and_no_station_claims_is_reported() -> None:
@@ -58,6 +59,21 @@ def test_a_message_that_a_later_session_repeats_counts_at_its_first_delivery() -
     again[2][:2] = [1, max(row[2][1] for row in given if row[2][0] == 1) + 1]
     world.journal[A].insert(first, again)
     assert audit(world.segments(journals=(A,))).verdict == CLEAN
+
+
+@pytest.mark.parametrize("is_in_journal", [True, False])
+def test_a_journal_cannot_hide_a_repeat_that_the_stations_have_logged(is_in_journal: bool) -> None:
+    world = attached_world()
+    message = world.send(C)
+    world.deliver_all()
+    world.attach(A, 2)
+    world.base[A][message[0]] -= 1
+    world.change(2, "session", {"host": A}, base=list(world.base[A]))
+    world.ack(A)
+    if not is_in_journal:
+        world.journal[A].pop()
+    [row] = of_severity(audit(world.segments(journals=(A,))), "violation")
+    assert (row["kind"], row["host"], (row["slot"], row["n"])) == ("duplicate", "ann", message)
 
 
 def test_a_journal_that_begins_with_a_send_need_not_have_earlier_deliveries() -> None:
