@@ -44,11 +44,13 @@ WHERE message IS NULL AND {{ n_of('id') }} >= {{ lookup(slot_of('id'), floor, 0)
 -- check below_window if floor and any('explicit_deliveries', 'message IS NULL')
 -- says host {host} received {count} messages, from {message} on, which an earlier night has settled; their order cannot be checked
 -- Finds a lack of evidence: a spool or a journal names messages that an earlier night has settled and did not carry for
--- this host, so their order cannot be checked.
+-- this host, so their order cannot be checked. A message that `base_too_low` reports as a repeat has no order.
 -- Example: Monday's night settles m and carries nothing for bob. On Tuesday, station 2 replays m from bob's spool.
 SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station, min_by(d.id, d.place) AS message,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
 FROM {{ ref('explicit_deliveries') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
+ANTI JOIN {{ ref('settled_repeats') }} r
+    ON r.client = d.client AND {{ slot_of('r.message') }} = {{ slot_of('d.id') }} AND d.id <= r.message
 WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floor, 0) }} AND s.wall >= {{ since }}
 GROUP BY d.client
 

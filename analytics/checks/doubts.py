@@ -26,8 +26,6 @@ RESTS_ON_ABSENCE = frozenset(
 SHORT_COUNTS = ("not_sent", "sent_other")
 """The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
 
-_LOSSES = ("missing", "claim_not_given", *SHORT_COUNTS)
-
 _CHECKED_ELSEWHERE = ("journal_ahead", "origin_log_missing")
 """The causes that have their own findings, and that say nothing about which part of a log is missing."""
 
@@ -141,7 +139,7 @@ def downgraded(
 ) -> Iterator[Finding]:
     """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day.
 
-    A log that merely ends early explains no loss that a station's event shows before the time `intact_until`.
+    A log that merely ends early explains nothing that was proved before the time `intact_until`.
     """
     by_host: dict[int, list[Doubt]] = defaultdict(list)
     for doubt in doubts:
@@ -151,13 +149,26 @@ def downgraded(
         if finding.get("severity") == EARLIER:
             continue
         own = by_host[roster.clients[finding["client"]][0]] if "client" in finding else []
-        if finding["kind"] in _LOSSES and finding.get("station") and finding["wall"] < intact_until:
+        if any(_is_unknown_backlog(finding, doubt, options.margin) for doubt in own):
+            continue
+        if 0 < _proved_at(finding) < intact_until:
             own = [doubt for doubt in own if doubt.cause != "origin_log_missing"]
         causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding
         elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unaudited_from:
             yield finding | {"severity": UNDECIDED}
+
+
+def _is_unknown_backlog(finding: Finding, doubt: Doubt, margin: int) -> bool:
+    """Return whether a surplus only restates its host's finding `below_window`, by which more may be owed."""
+    is_open = doubt.cause == BELOW_WINDOW and doubt.affects_day
+    return finding["kind"] == "sent_extra" and is_open and (not doubt.until or finding["wall"] <= doubt.until + margin)
+
+
+def _proved_at(finding: Finding) -> int:
+    """Return the time of the event that proves a finding, or 0 if it has only that of its message."""
+    return int(finding.get("wall", 0)) if finding.get("station") or finding["kind"] == "causal" else 0
 
 
 def _is_of_day(doubt: Doubt) -> bool:

@@ -282,12 +282,11 @@ SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, 
     {{ NEVER }}
 FROM {{ ref('clients_ahead') }}
 UNION ALL
+-- Such a log has all that a host did there before its last logged event. The missing end matters only if the host has
+-- gone on in a session to which no logged handoff leads.
 SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
     concat('it may have been at station ', l.station, ', whose log ends early'), 0, false, 0, {{ NEVER }}
-FROM (
-    SELECT client, station FROM {{ ref('logged_sessions') }}
-    UNION SELECT client, NULL FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS NULL) s
-JOIN short_logs l ON coalesce(s.station = l.station, true)
+FROM {{ ref('sessions_with_unknown_past') }} s JOIN short_logs l ON coalesce(s.former = l.station, true)
 {% if any('forgotten_clients') %}
 UNION ALL
 -- The state no longer has what a forgotten host had sent and acknowledged, so a repetition would go unnoticed.

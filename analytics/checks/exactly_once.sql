@@ -306,12 +306,10 @@ WHERE k.outcome = 'unverified' AND NOT k.by_journal
 SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
 WHERE outcome = 'missing' AND by_journal
 
--- check base_too_low if any('carried_last_acks')
--- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
--- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
--- delivers it again. No deliveries are derived for settled entries, so only the base or the spool can show this. A base
--- may leave out a station that has ended.
--- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
+-- view settled_repeats if any('carried_last_acks')
+-- One row for each client and origin of which a session has repeated settled messages, with the first such session.
+-- `message` is the last one that the client had acknowledged, in session `earlier`. No deliveries are derived for settled
+-- entries, so only the base or the spool can show this. A base may leave out a station that has ended.
 SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
     {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_last_acks') }} m ON m.client = s.client AND m.epoch < s.epoch
@@ -321,6 +319,13 @@ LEFT JOIN {{ ref('spools') }} w ON w.session = s.session AND w.id = {{ id('m.slo
 WHERE (s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }})
     {{ 'OR w.position <= s.reported' if any('spools') }}
 GROUP BY s.client, m.slot, m.n, m.epoch
+
+-- check base_too_low if any('carried_last_acks')
+-- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
+-- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
+-- delivers it again.
+-- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
+SELECT * FROM {{ ref('settled_repeats') }}
 
 -- table lowered_bases
 -- One row for each session and origin for which the base is below `marked`, the highest entry that the client's

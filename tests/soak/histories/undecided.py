@@ -26,7 +26,7 @@ from roamcast.middleware.model.rows import entry as component
 from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
 from tests.soak.histories.truth import Event, Truth
 
-PLANTED = "the finding is about the planted repeat"
+PLANTED = "the count shows the planted repeat"
 
 
 class Gap(NamedTuple):
@@ -48,12 +48,7 @@ def cause_of(row: Finding, result: Result, truth: Truth) -> str | None:
     if row["kind"] == "state_repaired":
         return None
     night = _Night(truth, *result.period)
-    if not row["number"]:
-        return next(night.causes_for_station(row), None)
-    # A surplus is how the counts show a backlog that the same run has already called unknown for this host.
-    unknown = (each for each in result.findings if (each["kind"], each["number"]) == ("below_window", row["number"]))
-    rows = [row, *unknown] if row["kind"] == "sent_extra" else [row]
-    return next((cause for each in rows for cause in night.causes_for_host(each)), None)
+    return next(night.causes_for_host(row) if row["number"] else night.causes_for_station(row), None)
 
 
 def _gaps(truth: Truth) -> Iterator[Gap]:
@@ -95,12 +90,7 @@ class _Night:
             yield "a new device begins before what the old one acknowledged on an earlier day"
         if row["kind"] == "below_window" and self._outlives_its_backlog(host):
             yield "the host continues without a notice after its expiry or departure"
-        if (
-            harm
-            and harm.client[0] == host
-            and row["kind"] in ("sent_extra", "below_window")
-            and self._holds_repeat(row)
-        ):
+        if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
             yield PLANTED
 
     def _is_open(self, gap: Gap) -> bool:
@@ -131,7 +121,11 @@ class _Night:
         return any(station == gap.station and wall <= gap.end for station, wall in visits)
 
     def _may_have_earlier_device(self, host: int, gap: Gap) -> bool:
-        """Return whether the host existed during the gap, and a device has taken over its name with a JOIN entry."""
+        """Return whether the host existed during the gap, and a device has taken over its name with a JOIN entry.
+
+        With failover, a first device may get such an entry too. Its logs are then the same as those of a second device
+        whose predecessor is only in the gap, and `lacking_rows` requires that host to be undecided.
+        """
         existed = any(each.wall <= gap.end + MARGIN for each in self._events(MEMBER, host))
         has_join = any(each.kind == Kind.JOIN for each in self._events(ORDER, host))
         return existed and (has_join or any(each.at == JOINED_AT for each in self._events(SESSION, host)))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from roamcast.analytics.model.days import DAY
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
@@ -82,3 +84,20 @@ def test_a_gap_may_hide_all_sessions_of_a_new_device() -> None:
     world._make(2, Kind.JOIN, A, INCARNATION[A] + 1, 1, (0, 0), 0)
     world.replicate()
     assert hosts_in_doubt(world) == {"ann", "bob"}
+
+
+@pytest.mark.parametrize(("has_handoff", "severity"), [(True, "violation"), (False, "undecided")])
+def test_an_entry_in_transit_excuses_a_loss_only_if_the_log_may_lack_the_end_of_the_session(
+    has_handoff, severity
+) -> None:
+    world = RestatingWorld((A, B))
+    lost, _ = world.traffic(B)
+    world.skip(A, 2)
+    if not has_handoff:
+        world.omit(1, "handoff", host=A)
+    world._make(1, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+    world.logs[1].pop()
+    for report in (world.nights()[0].report, audit(world.days(1))):
+        assert "origin_log_missing" in {row["kind"] for row in of_severity(report, "undecided")}
+        assert ("missing", *lost) in {(row["kind"], row["slot"], row["n"]) for row in of_severity(report, severity)}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import NO_COUNT, place
 from roamcast.middleware.model.rows import Kind
@@ -198,3 +198,18 @@ def test_a_shortfall_that_a_missing_segment_may_explain_is_no_reason_to_resend()
     assert group["severity"] == "undecided"
     assert group["remedy"].startswith("Fix the root cause first")
     assert group["examples"][0]["lead"].startswith("host ann may have missed")
+
+
+def test_the_settled_messages_that_a_new_device_gets_again_are_no_finding_of_their_own(monkeypatch) -> None:
+    world = CountingWorld()
+    floor = list(world.vector[2])
+    world.traffic(A, B, C)
+    world.next_day()
+    reinstall(world, monkeypatch, floor)
+    world.traffic(B)
+    assert found(world.nights()[1]) == [("below_window", "bob", (0, 0))]
+
+    world.now += HOUR
+    world.traffic()
+    world.ack(B, lambda entries: [*entries, *entries])
+    assert {kind for kind, _, _ in found(world.nights()[1])} == {"below_window", "sent_extra"}

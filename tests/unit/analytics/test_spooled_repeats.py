@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from tests.unit.analytics.audit_world import A, B
+from tests.unit.analytics.night_series import found
 from tests.unit.analytics.restating_world import RestatingWorld, violations
 
 
-@pytest.mark.parametrize(("readers", "expected"), [((A, B), [("base_too_low", "ann")]), ((B,), [])])
+@pytest.mark.parametrize(("readers", "expected"), [((A, B), ["base_too_low"]), ((B,), [])])
 def test_a_spool_must_not_repeat_an_acknowledged_message(readers: tuple[int, ...], expected: list) -> None:
     world = RestatingWorld((A, B))
     message = world.send(B)
@@ -18,4 +19,6 @@ def test_a_spool_must_not_repeat_an_acknowledged_message(readers: tuple[int, ...
     world.next_day()
     world.attach(A, 2)
     world.change(2, "session", {"host": A, "e": 2}, at=-2, spool=list(message), base=list(world.vector[2]))
-    assert violations(world.nights()[1]) == expected
+    night = world.nights()[1]
+    assert violations(night) == [(kind, "ann") for kind in expected]
+    assert found(night) == [(kind, "ann", message) for kind in expected]
