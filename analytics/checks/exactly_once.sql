@@ -360,8 +360,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 --   explain a notice on Friday.
 -- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
 --   the notice to the new one.
--- - A station logs the loss of a peer after the notices that the loss causes. If a notice comes just before midnight,
---   the next night therefore decides.
+-- - The notices of a loss precede its `closed` event, and a `lossy` event announces them. A station before 0.6.0 logs
+--   none, so the next night decides about a notice just before midnight.
 -- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
 --   the loss.
 WITH inherited AS (
@@ -408,6 +408,7 @@ SELECT n.client, n.station, n.place, n.wall,
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
         {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
+        {% if any('lossy_events', 'NOT ' ~ among('slot', cuts)) %}ELSE 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
 LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
@@ -433,7 +434,9 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
 -- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
--- they may come at any later time.
+-- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
-SELECT '{{ 'undecided' if lost else 'violation' }}' AS severity, client, station, place, wall
+SELECT if({{ 'true' if lost else 'false' }}{% for slot in gaps_of_day %} OR wall > {{ reach.get(slot, 0) }}{% endfor %},
+        'undecided', 'violation') AS severity,
+    client, station, place, wall
 FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ margin_start }}

@@ -49,6 +49,9 @@ EXPIRY = "expiry"
 """The entry of the preceding `ORDER` event has a lifetime, which ends at the UTC time `expires`."""
 CLOSED = "closed"
 """The removal of a station became final."""
+LOSSY = "lossy"
+"""A station that may have had the only copy of an entry was declared lost, so hosts are notified of a gap from now on.
+Its `CLOSED` event waits for every other member, which can take days. Each restatement repeats this one until then."""
 HOST = "host"
 """The name that belongs to a host number."""
 ENDED = "ended"
@@ -198,6 +201,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "acked": INTS,
     },
     RESTATED: {"position": INT, "delivered": INTS, "closed": INTS},
+    LOSSY: {"slot": INT},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

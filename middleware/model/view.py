@@ -97,6 +97,11 @@ class View:
         """The stations whose removal is final and that have no successor."""
         return tuple(slot for slot, ending in self.final.items() if not ending.successor)
 
+    @property
+    def unfinished_losses(self) -> tuple[int, ...]:
+        """The `lossy` stations whose removal is not final."""
+        return tuple(slot for slot in self.lossy if slot not in self.final)
+
     def cut_of(self, slot: int, value: int) -> int:
         """Return `value`, a number in the stream `slot`, limited to that stream's cut if it has one."""
         ending = self.final.get(slot)

@@ -100,6 +100,7 @@ CODES_OF_EVENTS: Final = (
     log.RESTATED_SESSION,
     log.RESTATED,
     log.ACK,
+    log.LOSSY,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

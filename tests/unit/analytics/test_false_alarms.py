@@ -17,6 +17,7 @@ from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events, simulated
 from tests.unit.analytics.audit_world import INCARNATION, STEP, A, B, C, of_severity, resume, story
 from tests.unit.analytics.auditing import audit, run_night
+from tests.unit.analytics.restating_world import RestatingWorld
 from tests.unit.analytics.topic_world import OTHER, TOPIC, attached_world
 
 
@@ -114,6 +115,24 @@ def test_a_loss_does_not_explain_gaps_for_ever(pause: int, kind: str) -> None:
     evidence = describe_evidence(report)
     assert (evidence["stations_lost"], evidence["gaps_after_loss"]) == ([3], int(kind == "discontinuity"))
     assert "1 station was lost; no log shows whether" in evidence["sentence"]
+
+
+@pytest.mark.parametrize(
+    ("is_logged", "without", "expected"),
+    [
+        (True, [], ("discontinuity", "info")),
+        (False, [(2, 1)], ("gap_unexplained", "undecided")),
+        (False, [], ("gap_unexplained", "violation")),
+    ],
+)
+def test_a_loss_explains_a_gap_before_its_removal_is_final(is_logged: bool, without: list, expected: tuple) -> None:
+    world = RestatingWorld((A, B))
+    world.next_day()
+    if is_logged:
+        world.log(1, "lossy", 2)
+    world.attach(A, 1, gap=True)
+    rows = world.nights(without=without)[1].report.findings.to_pylist()
+    assert [(row["kind"], row["severity"]) for row in rows if row["host"] == "ann"] == [expected]
 
 
 def test_the_verdict_says_that_it_cannot_check_a_lost_state() -> None:

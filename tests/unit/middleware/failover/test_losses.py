@@ -7,9 +7,11 @@ from dataclasses import replace
 
 import pytest
 
+from roamcast.middleware.model.delivery_log import CLOSED, LOSSY, Logged
 from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, ResumeToken, Seen, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
+from roamcast.middleware.state.restatement import Restatement
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries
 from tests.unit.middleware.failover.operations import events, lose
 
@@ -192,3 +194,20 @@ def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(c
     net.run(5 * SECOND)
     net.up(net.connect(ada, 1), Hello((1, 1), "ada", ada.disk.incarnation, False, 9, 1, 8, 0, 1, 240))
     assert event in events(net)
+
+
+def test_the_log_explains_a_gap_while_the_removal_waits_for_another_station():
+    def losses(effects):
+        return [each for each in effects if isinstance(each, Logged) and each.event in (LOSSY, CLOSED)]
+
+    net = Group(1, 2, 3, copies=1)
+    [ada] = net.attach(ada=1)
+    net.kill(2)
+    net.kill(3)
+    assert losses(net.tick(1, lambda core: core.close_station(2, 0))) == [Logged(LOSSY, (2,))]
+    net.run(20 * SECOND)
+    assert ada.got == ["Discontinuity"]
+    assert losses(net.cores[1].restate(Restatement(), 100)) == [Logged(LOSSY, (2,))]
+    net.start(3)
+    net.run(20 * SECOND)
+    assert losses(net.cores[1].restate(Restatement(), 100)) == []
