@@ -90,6 +90,8 @@ class _Night:
             yield "a new device begins before what the old one acknowledged on an earlier day"
         if row["kind"] == "below_window" and self._outlives_its_backlog(host):
             yield "the host continues without a notice after its expiry or departure"
+        if self._receives_from_missing_segment(host):
+            yield "the host acknowledges a message whose position is in a missing segment"
         if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
             yield PLANTED
 
@@ -137,6 +139,16 @@ class _Night:
         ends = {each.station: each.position for each in old}
         was_past = any(reached[slot] >= ends.get(slot, 0) for slot in reached.keys() - self.truth.lost.keys())
         return not was_past and self._is_active(host)
+
+    def _receives_from_missing_segment(self, host: int) -> bool:
+        truth = self.truth
+        hidden = {(each.station, each.position) for each in truth.events[ORDER] if each.file.is_missing}
+        return any(
+            (session.station, each.place[1]) in hidden and self.since <= ack.wall < self.until
+            for each in truth.receipts
+            if each.client[0] == host and (session := truth.sessions.get((each.client, each.place[0])))
+            if (ack := truth.acknowledgement(each.client, each.place))
+        )
 
     def _is_active(self, host: int) -> bool:
         return any(each.wall >= self.since for name in (ACK, SESSION) for each in self._events(name, host))
