@@ -149,12 +149,17 @@ class _Log:
         is_of_day = is_new or declared >= self.options.since
         ends_early = bool(self.options.until) and self._ends_before(declared)
         affects_day = is_of_day and (bool(findings) or ends_early)
+        is_certain = any(row["kind"] in _OF_SEGMENTS for row in findings)
+        lack = (
+            f"with it its log from segment {first} on"
+            if is_certain
+            else f"may have logged more after segment {first - 1}"
+        )
         return Doubt(
             station=self.slot,
             first_segment=first,
             cause=LOG_LOST,
-            witness=f"station {self.slot} was lost, and "
-            + (f"with it its log from segment {first} on" if first > 1 else "its log is missing"),
+            witness=f"station {self.slot} was lost, and {lack if first > 1 else 'its log is missing'}",
             since=self._day_of_segment(first, declared),
             until=declared,
             is_awaited=affects_day and bool(findings),

@@ -30,16 +30,6 @@ GROUP BY x.client, x.number, x.id
 SELECT client FROM {{ ref('logged_sessions') }} WHERE {{ among('station', lost) }}
 UNION SELECT client FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS NULL
 
--- check evidence if not until and any('clients_of_lost')
--- says host {host}: it may have had a session at station {station}, which was lost with the end of its log
--- Finds, in a run over all logs, the hosts whose deliveries a lost station may have taken with it. A night finds them
--- through the gap before its midnight.
--- Example: bob is attached to station 2, which is destroyed with its open segment.
-SELECT 'undecided' AS severity, v.client, min(c.slot) AS station
-FROM {{ ref('clients_of_lost') }} v CROSS JOIN {{ ref('closed_events') }} c
-WHERE c.heir = 0 AND c.wall > {{ lookup('c.slot', reach, NEVER) }} AND NOT {{ among('c.slot', gaps_of_day) }}
-GROUP BY v.client
-
 -- check send_lost if any('sends', 'number > previous + 1')
 -- says host {host}: sequence number {previous} is {other} and {number} is {message}, but nothing is known of what is between
 -- Finds sequence numbers that are missing between two logged messages of one client. It is undecided if a gap in a log

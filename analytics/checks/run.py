@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
@@ -19,7 +20,7 @@ from roamcast.analytics.engines.steps import all_steps
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import LoadedFiles
 from roamcast.analytics.model import tables
-from roamcast.analytics.model.doubts import EARLIER, Doubt
+from roamcast.analytics.model.doubts import EARLIER, LOG_LOST, Doubt
 from roamcast.analytics.model.evidence import FORGED
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
@@ -49,7 +50,9 @@ def run_all_checks(
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
     intact_until = _intact_until(found, loaded, options)
-    found = [*downgraded(found, doubts, roster, options, intact_until), *unchecked_hosts(doubts, roster)]
+    found = list(downgraded(found, doubts, roster, options, intact_until))
+    doubts = _within_verdict(doubts, about_logs, options)
+    found += unchecked_hosts(doubts, roster)
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.findings([*key_findings, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
@@ -120,6 +123,18 @@ def _check_files(workspace: Workspace, loaded: LoadedFiles, roster: Roster, opti
     return gaps + completeness.stations(files, mentioned, before, loaded.first_later_day)
 
 
+def _within_verdict(doubts: list[Doubt], about_logs: Sequence[Finding], options: Options) -> list[Doubt]:
+    """Return the doubts as the report lists them.
+
+    In a run over all logs, the checks take the end of a lost station's log for an earlier gap, so that it excuses
+    nothing later. Such a run has no earlier days, so that gap and its hosts still belong to the verdict.
+    """
+    lost = {row["station"] for row in about_logs if row["kind"] == LOG_LOST and not options.until}
+    return [
+        replace(each, affects_day=True) if each.cause == LOG_LOST and each.station in lost else each for each in doubts
+    ]
+
+
 def _intact_until(findings: Sequence[Finding], loaded: LoadedFiles, options: Options) -> int:
     """Return the time up to which the logs that lack their own last entries have everything, by any clock.
 
@@ -142,9 +157,10 @@ def _reach(loaded: LoadedFiles, options: Options) -> dict[int, int]:
 def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Sequence[Doubt]) -> Evidence:
     gaps = sorted(gaps, key=lambda gap: gap.until)
     of_day = {gap.station: NEVER for gap in gaps if gap.affects_day}
+    ended = (gap for gap in gaps if gap.until <= options.since or (gap.cause == LOG_LOST and not options.until))
     return Evidence(
         gaps_of_day=set(of_day),
-        gap_ends={gap.station: gap.until + options.margin for gap in gaps if gap.until <= options.since} | of_day,
+        gap_ends={gap.station: gap.until + options.margin for gap in ended} | of_day,
         last_unknown={gap.station: gap.last_unknown for gap in gaps if gap.last_unknown},
         ended=options.before.ended | set(roster.cuts),
         reach=_reach(loaded, options),

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
 from roamcast.analytics.checks.report import Report
-from roamcast.analytics.model.doubts import LOG_LOST, Doubt
+from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report.formatting import count, counted, listed, shown
 from roamcast.analytics.report.names import Names
@@ -32,11 +31,8 @@ OPTIONAL = {
 
 def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
     """Return the entry `coverage` of report.json. A night that `is_waiting` has not given up on missing logs."""
-    # A run over all logs is undecided without the end of a lost log, although its checks take that gap as ended.
-    findings = report.findings.select(["kind", "severity", "station", "count"]).to_pylist()
-    lost = {row["station"] for row in findings if row["kind"] == LOG_LOST and not report.options.until}
     doubts = [
-        replace(doubt, affects_day=True) if not doubt.host and doubt.station in lost else doubt
+        doubt
         for doubt in report.doubts
         if not doubt.host or doubt.affects_day or doubt.deliveries or doubt.until >= report.options.since
     ]
@@ -56,6 +52,7 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
     }
+    findings = report.findings.select(["kind", "severity", "count"]).to_pylist()
     unsent = sum(row["count"] for row in findings if (row["kind"], row["severity"]) == ("not_sent", VIOLATION))
     return content | {"sentence": _sentence(content, unsent, [doubt for doubt in doubts if not doubt.host])}
 

@@ -253,7 +253,7 @@ KINDS: dict[str, Kind] = {
         "Run `mss-station logs upload DIR {destination}` at every station once its open segment is closed, and audit "
         "again.",
     ),
-    "log_lost": Kind("A log was lost", "A station was lost before it had uploaded the end of its log.", FETCH),
+    "log_lost": Kind("A log was lost", "A station was lost, and the end of its log may be missing.", FETCH),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),
     "station_log_missing": Kind(
         "No log of a station", "Other logs mention a station whose own log is not here.", FETCH

@@ -26,8 +26,9 @@ _DIRECTORY = " DIR is the station's own directory, as given to `mss-station run`
 _FOLLOWS = "Fix the root cause first, as described under the verdict."
 _STRAY = "Move that file out of the logs: it is not where a station uploads to, so no upload replaces it. "
 _GONE = (
-    "The rest of the log is gone, because the group has declared {stations} lost. Unless a copy has survived, the "
-    "day stays undecided. Later days are checked without it."
+    "The group has declared {stations} lost, as `recover` does too, so nothing proves that log complete. If its "
+    "directory has survived, run `mss-station logs upload DIR {destination}`. A segment that was never closed has no "
+    "signature and cannot be used, so the day may stay undecided. Later days are checked without it."
 )
 _EARLIER = (
     "This may follow from an earlier gap in the logs, which the report lists as not checked. If a copy of those logs "
@@ -72,7 +73,8 @@ class Remedies:
         if self._follows_from_gap(rows):
             return _FOLLOWS if self._root else _EARLIER
         action, destination = kind_of(first["kind"]).remedy, self._usual
-        if action == FETCH and first["kind"] in CAUSES and {row["station"] for row in rows} <= self._report.roster.lost:
+        is_cut_off = (action == FETCH and first["kind"] in CAUSES) or first["kind"] in ("segment_open", "segment_torn")
+        if is_cut_off and {row["station"] for row in rows} <= self._report.roster.lost:
             action = _GONE
         elif self._report.roster.restatements and {(row["kind"], row["place"]) for row in rows} == {
             ("segment_missing", 1)

@@ -81,7 +81,7 @@ def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: Carried
     assert (later["verdict"], later["counts"]["stations"], listed(later)) == ("clean", 1, listed(back)[:1])
     for text in (plain.text(later), page(later)):
         assert "The logs show no deliveries. 3 hosts were checked." in text
-        assert f"was lost, and with it its log from segment 2 on (since {day(1)}; outside this verdict)" in text
+        assert f"was lost, and may have logged more after segment 1 (since {day(1)}; outside this verdict)" in text
 
 
 def test_a_lost_station_excuses_no_message_that_was_sent_later(after_loss: CarriedState) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -47,11 +48,14 @@ def test_a_missing_station_is_named_with_the_destination(logs: Path, monkeypatch
     assert plain.text(made).count("segments") == 3 and plain.text(made).count("handoffs") == 2
 
 
-def test_a_lost_station_is_not_asked_to_upload() -> None:
+@pytest.mark.parametrize("open_segments", [0, 1])
+def test_the_advice_for_a_lost_station_promises_no_repair(open_segments: int) -> None:
     world = story()
     world.log(1, "closed", 2, 0, 4)
-    made = summary(run_whole([segment for segment in world.segments() if segment.station == 1]), about(WHOLE))
-    assert made["missing"]["remedy"].startswith("The rest of the log is gone")
+    copied = [replace(segment, status="open") for segment in world.segments() if segment.station == 2][:open_segments]
+    made = summary(run_whole([*(each for each in world.segments() if each.station == 1), *copied]), about(WHOLE))
+    assert made["missing"]["remedy"].startswith("The group has declared station")
+    assert "--repair" not in made["missing"]["remedy"]
 
 
 def test_consequences_refer_to_the_root_cause(logs: Path) -> None:
