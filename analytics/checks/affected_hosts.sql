@@ -50,3 +50,38 @@ SELECT o.client, min(s.epoch) AS epoch
 FROM {{ ref('sessions_with_unknown_past') }} o JOIN {{ ref('logged_sessions') }} s ON s.session = o.session
 WHERE o.is_late
 GROUP BY o.client
+
+-- view clients_beyond_short_logs
+-- One row for each client and each station whose log may end early and lack part of that client's history.
+--
+-- A log whose segments are complete can still end early, because its upload lags or its clock is far ahead. The only
+-- sign is that it lacks own entries which other stations have, and those may just be in transit. Its missing end can
+-- hide deliveries only from before a session to which no logged handoff leads, and only if all of this holds:
+--
+-- - The log has no later session of the client, nor its JOIN entry.
+-- - The previous session is in no log, or the host's report of it goes beyond the logged order.
+--
+-- It can also hide the expiry that explains a gap notice.
+WITH short_logs AS (
+    SELECT station
+    FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }}),
+unlogged AS (
+    SELECT l.station, x.slot, min(x.n) AS n
+    FROM {{ ref('entries') }} x CROSS JOIN short_logs l WHERE {{ pick('x.position', 'l.station') }} IS NULL
+    GROUP BY l.station, x.slot)
+SELECT s.client, u.station
+FROM {{ ref('sessions_with_unknown_past') }} o
+JOIN {{ ref('logged_sessions') }} s ON s.session = o.session
+JOIN unlogged u ON coalesce(o.former = u.station, true)
+ANTI JOIN {{ ref('logged_sessions') }} later
+    ON later.client = s.client AND later.station = u.station AND later.session >= s.session
+LEFT JOIN {{ ref('client_starts') }} f ON f.first_session = s.session AND s.previous_epoch = 0
+LEFT JOIN {{ ref('entries') }} j ON j.id = f.join_id
+LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
+LEFT JOIN {{ ref('order_ends') }} e ON e.station = u.station
+LEFT JOIN {{ ref('resumptions') }} r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
+WHERE {{ pick('j.position', 'u.station') }} IS NULL AND (o.former IS NULL OR s.cursor > coalesce(e.highest, 0)
+    OR (r.client IS NOT NULL
+        AND {{ item('coalesce(r.given, s.base)', 'u.slot') }} > greatest(u.n - 1, {{ item('p.base', 'u.slot') }})))
+UNION
+SELECT n.client, l.station FROM {{ ref('gap_notices') }} n CROSS JOIN short_logs l WHERE n.reason IS NULL

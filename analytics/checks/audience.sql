@@ -50,7 +50,7 @@ SELECT 'undecided' AS severity, d.client, min_by(d.station, d.place) AS station,
     min(d.place) AS place, min_by(d.wall, d.place) AS wall, count(*) AS count
 FROM {{ ref('explicit_deliveries') }} d JOIN {{ ref('logged_sessions') }} s ON s.client = d.client AND s.epoch = d.epoch
 ANTI JOIN {{ ref('settled_repeats') }} r
-    ON r.client = d.client AND {{ slot_of('r.message') }} = {{ slot_of('d.id') }} AND d.id <= r.message
+    ON r.session = s.session AND {{ slot_of('r.message') }} = {{ slot_of('d.id') }} AND d.id <= r.message
 WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floor, 0) }} AND s.wall >= {{ since }}
 GROUP BY d.client
 

@@ -151,8 +151,7 @@ def downgraded(
         own = by_host[roster.clients[finding["client"]][0]] if "client" in finding else []
         if any(_is_unknown_backlog(finding, doubt, options.margin) for doubt in own):
             continue
-        if 0 < _proved_at(finding) < intact_until:
-            own = [doubt for doubt in own if doubt.cause != "origin_log_missing"]
+        own = [doubt for doubt in own if not _precedes_end_of_log(finding, doubt, intact_until)]
         causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding
@@ -166,9 +165,14 @@ def _is_unknown_backlog(finding: Finding, doubt: Doubt, margin: int) -> bool:
     return finding["kind"] == "sent_extra" and is_open and (not doubt.until or finding["wall"] <= doubt.until + margin)
 
 
-def _proved_at(finding: Finding) -> int:
-    """Return the time of the event that proves a finding, or 0 if it has only that of its message."""
-    return int(finding.get("wall", 0)) if finding.get("station") or finding["kind"] == "causal" else 0
+def _precedes_end_of_log(finding: Finding, doubt: Doubt, intact_until: int) -> bool:
+    """Return whether a doubt is about a log that ends early, and a finding was proved before that end.
+
+    A loss without a station has only the time of its message, and a journal has only the time of its host.
+    """
+    is_dated = bool(finding.get("station")) or finding["kind"] == "causal"
+    is_earlier = finding.get("station") == doubt.station or (is_dated and 0 < finding.get("wall", 0) < intact_until)
+    return doubt.cause == "origin_log_missing" and is_earlier
 
 
 def _is_of_day(doubt: Doubt) -> bool:

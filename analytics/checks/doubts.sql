@@ -244,11 +244,7 @@ WITH host_activity AS (
     SELECT s.host, s.client, s.epoch, a.wall
     FROM {{ ref('acks') }} a JOIN {{ ref('logged_sessions') }} s ON s.client = a.client AND s.epoch = a.epoch
     UNION ALL
-    SELECT host, client, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }}),
--- A log may end early although its segments are complete, for example if its station's clock is far ahead.
-short_logs AS (
-    SELECT station
-    FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }})
+    SELECT host, client, 0, wall FROM {{ ref('members') }} WHERE what = {{ LEFT }})
 SELECT i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries,
     greatest(i.gap_end, coalesce(min(s.wall), {{ NEVER }})) AS ends_at
 FROM {{ ref('clients_touched_by_gaps') }} i
@@ -281,12 +277,12 @@ UNION ALL
 SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, wall < {{ margin_start }}, 0,
     {{ NEVER }}
 FROM {{ ref('clients_ahead') }}
+{% if any('entries_missing_at_origin') %}
 UNION ALL
--- Such a log has all that a host did there before its last logged event. The missing end matters only if the host has
--- gone on in a session to which no logged handoff leads.
-SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
-    concat('it may have been at station ', l.station, ', whose log ends early'), 0, false, 0, {{ NEVER }}
-FROM {{ ref('sessions_with_unknown_past') }} s JOIN short_logs l ON coalesce(s.former = l.station, true)
+SELECT client, NULL, station, 'origin_log_missing',
+    concat('it may have been at station ', station, ', whose log ends early'), 0, false, 0, {{ NEVER }}
+FROM {{ ref('clients_beyond_short_logs') }}
+{% endif %}
 {% if any('forgotten_clients') %}
 UNION ALL
 -- The state no longer has what a forgotten host had sent and acknowledged, so a repetition would go unnoticed.

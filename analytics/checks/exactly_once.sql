@@ -5,24 +5,40 @@
 
 -- view required_deliveries
 -- One row for each client and each message that it must receive: the broadcasts and direct messages after its starting
--- point, those in its carried backlog, and what its subscriptions require. A message beyond the cut of a lost station
--- has no row. Nor has a contested one, because some stations deliver it and others only its refusal.
+-- point, those in its carried backlog, and what its subscriptions require. A contested message has no row, because some
+-- stations deliver it and others only its refusal.
+--
+-- No other station can deliver a message beyond the cut of a lost one. It has a row only if a base at the lost station
+-- has marked it as delivered, and neither a spool nor a resent copy explains that.
 WITH audiences AS (
     SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('client_starts') }}
     UNION ALL
     SELECT *, {{ TO_HOST }}, host FROM {{ ref('client_starts') }}),
-required AS (SELECT * FROM {{ ref('messages') }} WHERE is_within_cut AND NOT is_contested)
-SELECT a.client, m.message
-FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
-WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.start', slot_of('m.message')) }}
-{% if any('carried_pending') %}
-UNION ALL
-SELECT {{ 'DISTINCT' if any('aliases') }} client, message FROM {{ ref('backlog') }} SEMI JOIN required USING (message)
-WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
-{% endif %}
-{% if any('subscribed_messages') %}
-UNION ALL
-SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required USING (message)
+required AS (
+    SELECT * FROM {{ ref('messages') }}
+    WHERE (is_within_cut OR {{ among(slot_of('message'), lost) }}) AND NOT is_contested),
+addressed AS (
+    SELECT a.client, m.message
+    FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
+    WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.start', slot_of('m.message')) }}
+    {% if any('carried_pending') %}
+    UNION ALL
+    SELECT {{ 'DISTINCT' if any('aliases') }} client, message
+    FROM {{ ref('backlog') }} SEMI JOIN required USING (message) WHERE scope IN ({{ TO_ALL }}, {{ TO_HOST }})
+    {% endif %}
+    {% if any('subscribed_messages') %}
+    UNION ALL
+    SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN required USING (message)
+    {% endif %})
+SELECT d.client, d.message FROM addressed d
+{% if lost %}
+LEFT JOIN (
+    SELECT client, slot, max(final_base) AS marked FROM {{ ref('bases') }} WHERE seen AND station = slot
+    GROUP BY client, slot) b ON b.client = d.client AND b.slot = {{ slot_of('d.message') }}
+LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('spools') }}) w ON w.client = d.client AND w.id = d.message
+LEFT JOIN {{ ref('aliases') }} r ON r.id = d.message
+WHERE {{ n_of('d.message') }} <= {{ lookup(slot_of('d.message'), cuts, NEVER) }}
+    OR ({{ n_of('d.message') }} <= b.marked AND w.id IS NULL AND r.id IS NULL)
 {% endif %}
 
 -- view required_and_acked
@@ -307,25 +323,25 @@ SELECT 'undecided' AS severity, client, message, station, place, wall, reason FR
 WHERE outcome = 'missing' AND by_journal
 
 -- view settled_repeats if any('carried_last_acks')
--- One row for each client and origin of which a session has repeated settled messages, with the first such session.
--- `message` is the last one that the client had acknowledged, in session `earlier`. No deliveries are derived for settled
--- entries, so only the base or the spool can show this. A base may leave out a station that has ended.
-SELECT s.client, min_by(s.station, s.session) AS station, min(s.epoch) AS place, min(s.wall) AS wall,
-    {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
+-- One row for each session and origin of which it repeats settled messages. `message` is the last one that the client
+-- had acknowledged, in session `earlier`. No deliveries are derived for settled entries, so only the base or the spool
+-- can show this. A base may leave out a station that has ended.
+SELECT s.session, s.client, s.epoch, s.station, s.wall, {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_last_acks') }} m ON m.client = s.client AND m.epoch < s.epoch
 {% if any('spools') %}
 LEFT JOIN {{ ref('spools') }} w ON w.session = s.session AND w.id = {{ id('m.slot', 'm.n') }}
 {% endif %}
 WHERE (s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }})
     {{ 'OR w.position <= s.reported' if any('spools') }}
-GROUP BY s.client, m.slot, m.n, m.epoch
 
 -- check base_too_low if any('carried_last_acks')
 -- says session {place} of host {host} at station {station} begins before {message}, which the host had acknowledged in session {earlier} on an earlier day
 -- Finds a session that begins before a settled message which the host had acknowledged on an earlier day, and so
--- delivers it again.
+-- delivers it again. The first such session of the day has a row, whatever the sessions of earlier days did.
 -- Example: bob acknowledges m on Monday. On Tuesday he acknowledges positions of a new session whose base is below m.
-SELECT * FROM {{ ref('settled_repeats') }}
+SELECT client, min_by(station, session) AS station, min(epoch) AS place, min(wall) AS wall, message, earlier
+FROM {{ ref('settled_repeats') }}
+GROUP BY client, message, earlier, wall >= {{ unaudited_from }}
 
 -- table lowered_bases
 -- One row for each session and origin for which the base is below `marked`, the highest entry that the client's
@@ -408,9 +424,12 @@ SELECT n.client, n.station, n.place, n.wall,
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
         {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
-        {% if any('lossy_events', 'NOT ' ~ among('slot', cuts)) %}ELSE 'a station was lost'{% endif %}
+        {% if any('lossy_events') %}WHEN n.wall >= y.wall - {{ margin }} THEN 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
+{% if any('lossy_events') %}
+CROSS JOIN (SELECT min(wall) AS wall FROM {{ ref('lossy_events') }} WHERE NOT {{ among('slot', lost) }}) y
+{% endif %}
 LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = a.host AND c.began = a.began
 LEFT JOIN (

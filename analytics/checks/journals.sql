@@ -13,14 +13,14 @@ WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal O
 -- check duplicate if any('journals')
 -- says host {host} acknowledged {message} {acks} times: at {other_place:place} ({first_station:source}) and {place:place} ({station:source}), although its journal does not show that
 -- Finds a repeat that the stations' logs show and the host's journal does not. A journal is not signed, and an agent
--- drops some repeats, so it cannot acquit a station.
+-- drops some repeats, so it cannot acquit a station. After a loss, however, only the agent may recognise a resent copy.
 -- Example: bob acknowledges ada's presence at station 1, and again at station 2. His agent passes it on only once.
-SELECT c.client, c.id AS message, count(*) AS acks, min(c.place) AS other_place, max(c.place) AS place,
+SELECT c.client, max_by(c.id, c.place) AS message, count(*) AS acks, min(c.place) AS other_place, max(c.place) AS place,
     min_by(c.station, c.place) AS first_station, max_by(c.station, c.place) AS station, max_by(c.wall, c.place) AS wall
 FROM {{ ref('journal_claims') }} c
 ANTI JOIN {{ ref('mismatched_messages') }} m ON m.client = c.client AND m.message = c.message AND m.acks > 1
 WHERE c.acked AND c.message IS NOT NULL
-GROUP BY c.client, c.id
+GROUP BY c.client, c.message{{ ', c.id' if lost }}
 HAVING count(*) > 1
 
 -- check journal_hole if any('journals') and any('journal_holes')

@@ -88,12 +88,15 @@ differences AS (
     {% endif %}
     {% if any('restated_sub_events') %}
     UNION ALL
-    -- The reverse. A station that knows of a later session has also learned of every end before that session.
+    -- The reverse. A station that knows of a later session has also learned of every end before that session. The state
+    -- has no subscription that ended before the oldest carried session, even if the night reads older ones again.
     SELECT h.station, h.wall, h.client, {{ id('x.slot', 'x.n') }}, NULL, 'has a subscription of % that no log shows'
     FROM hosts h
     JOIN {{ ref('restated_sub_events') }} x ON x.station = h.station AND x.host = h.host AND x.position = h.position
-    LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
-        ON oldest.client = h.client
+    LEFT JOIN (
+        SELECT host, incarnation, coalesce(min(if(seg = 0, epoch, NULL)), min(epoch)) AS epoch
+        FROM {{ ref('session_events') }} GROUP BY host, incarnation) oldest
+        ON oldest.host = h.host AND oldest.incarnation = h.incarnation
     {% if any('changes') %}
     ANTI JOIN (
         SELECT c.client, c.topic, c.number, c.next_number,

@@ -134,8 +134,10 @@ WITH claimed AS (
     {% if any('covered_by_alias') %}ANTI JOIN {{ ref('covered_by_alias') }} a ON a.session = d.session
     AND a.id = d.id{% endif %}
     {% if any('subscription_ends') %}
+    -- A station drops a SUB that it has ended. A contest alone leaves the host's answer, which is the SUB or its refusal.
     ANTI JOIN {{ ref('subscription_ends') }} x ON x.client = d.client AND x.change = d.message
-        AND (d.epoch > x.epoch OR (d.epoch = x.epoch AND d.position > x.cursor))
+        AND {{ place('d.epoch', 'd.position') }}
+            > if(x.epoch = 0, {{ place('x.final_epoch', 'x.final_cursor') }}, {{ place('x.epoch', 'x.cursor') }})
     {% endif %}
     {% if any('spools') %}
     UNION ALL

@@ -180,12 +180,19 @@ GROUP BY slot
 -- table station_progress
 -- One row for each station and origin, with the highest unsettled entry of that origin that the station has ordered.
 -- The log of a station that joined begins with its backlog, which lacks the entries that nobody needed. That part does
--- not show how far the station had come, so it is left out, and `highest` may be null.
-WITH beginnings AS (SELECT station, min_by(placed_at, position) AS began FROM {{ ref('placements') }} GROUP BY station),
+-- not show how far the station had come, so it is left out, and `highest` may be null. A later segment of a station that
+-- earlier nights know is no such beginning, although the settled entries leave holes in it too.
+WITH beginnings AS (
+    {% if floor %}
+    SELECT station, min_by(wall, position) AS began FROM {{ ref('order_events') }}
+    WHERE seg = 1 OR NOT {{ among('station', floor) }} GROUP BY station
+    {% else %}
+    SELECT station, min_by(placed_at, position) AS began FROM {{ ref('placements') }} GROUP BY station
+    {% endif %}),
 origins AS (
-    SELECT station, slot, max(n) AS highest, max(if(placed_at <> began, n, NULL)) AS highest_later,
+    SELECT station, slot, max(n) AS highest, max(if(placed_at = began, NULL, n)) AS highest_later,
         count(if(placed_at = began, 1, NULL)) AS initial, max(if(placed_at = began, position, NULL)) AS initial_end
-    FROM {{ ref('placements') }} JOIN beginnings USING (station)
+    FROM {{ ref('placements') }} LEFT JOIN beginnings USING (station)
     GROUP BY station, slot)
 SELECT station, slot, if(max(initial_end) OVER whole > sum(initial) OVER whole, highest_later, highest) AS highest
 FROM origins

@@ -282,7 +282,8 @@ LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND 
 {% if any('resumed_events', 'alone <> 0') %}
 LEFT JOIN failovers f ON f.client = x.client AND (x.cursor > {{ BEFORE }} OR NOT a.is_seen)
     AND f.previous_epoch = if(a.is_seen, x.epoch, a.holder_epoch)
-LEFT JOIN (SELECT * FROM {{ ref('entries') }} CROSS JOIN {{ all_slots('k', 'station') }} WHERE kind = {{ Kind.PROGRESS }}) e
+LEFT JOIN (
+    SELECT * FROM {{ ref('all_entries') }} CROSS JOIN {{ all_slots('k', 'station') }} WHERE kind = {{ Kind.PROGRESS }}) e
     ON e.station = x.station AND {{ pick('e.position', 'e.station') }} = x.last
 {% endif %}
 
@@ -352,7 +353,10 @@ WITH passed AS (
             WHEN sc.is_covered THEN 0
             WHEN {{ pick('c.position', 'o.station') }} IS NOT NULL THEN {{ pick('c.position', 'o.station') }}
             -- A successor that joined later lacks what the session's own station had ordered before.
-            WHEN c.is_settled OR {{ pick('c.position', 's.station') }} IS NOT NULL THEN 0
+            WHEN {{ pick('c.position', 's.station') }} IS NOT NULL THEN 0
+            -- Every station has ordered a settled change, unless it was lost with its origin.
+            WHEN c.is_settled {% if lost %}AND (o.station = {{ slot_of('c.change') }}
+                OR {{ n_of('c.change') }} <= {{ lookup(slot_of('c.change'), cuts, NEVER) }}){% endif %} THEN 0
             WHEN {{ among('o.station', lost) }} THEN {{ NEVER - 2 }}
             ELSE {{ NEVER }}
         END AS low

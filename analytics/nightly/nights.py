@@ -38,7 +38,7 @@ from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
 from roamcast.analytics.nightly.overtaking import backlog_order_findings
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
-_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", *SHORT_COUNTS)
+_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", "base_too_low", *SHORT_COUNTS)
 """The findings that can occur again with the same host and message."""
 
 Entry = tuple[int, int]
@@ -50,7 +50,7 @@ class Night:
     """The result of one run."""
 
     report: Report
-    """Without the findings that an earlier night has reported, except undecided ones."""
+    """Without the findings that an earlier night has reported, except undecided ones that still apply."""
     state: CarriedState
 
 
@@ -132,7 +132,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
     fresh = [
         row
         for row, key in zip(findings, keys, strict=True)
-        if row["severity"] == UNDECIDED or has_recurred(row, report) or not folded.get(key, {key}) <= carried.reported
+        if _is_still_open(row, report) or has_recurred(row, report) or not folded.get(key, {key}) <= carried.reported
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.FINDINGS)))
     state = replace(next_state(report, carried, day), reported=frozenset(keys).union(*folded.values()))
@@ -189,6 +189,16 @@ def key_of(finding: Mapping[str, Any]) -> str:
 def has_recurred(finding: Mapping[str, Any], report: Report) -> bool:
     """Return whether a finding is about an event that no earlier night has seen, although it may have a known key."""
     return finding["kind"] in _RECURRING and finding["wall"] >= report.options.unaudited_from
+
+
+def _is_still_open(finding: Mapping[str, Any], report: Report) -> bool:
+    """Return whether a finding leaves this night undecided, even if an earlier night has reported it.
+
+    While a night waits for logs, it checks the earlier days again. What a host received then belongs to those days. A
+    journal that is ahead of the logs is an exception, because it also limits tonight's checks.
+    """
+    is_past = finding["host"] and 0 < finding["wall"] < report.options.unaudited_from
+    return finding["severity"] == UNDECIDED and (not is_past or finding["kind"] == "journal_ahead")
 
 
 def _folded_keys(report: Report) -> dict[str, set[str]]:

@@ -81,12 +81,18 @@ HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NO
 -- table next_backlog if any('undelivered', "outcome = 'pending'") or any('expiring_clients') or (gap_ends and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
--- station may yet deliver it. It also includes a message that only the client's journal has so far.
+-- station may yet deliver it. It also includes a message that only the client's journal has so far. It omits one that
+-- `claim_not_given` has reported as lost, because no station keeps that.
 --
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
 -- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
 WITH awaited AS (
-    SELECT client, message FROM {{ ref('undelivered') }} WHERE outcome = 'pending'
+    SELECT client, message FROM {{ ref('undelivered') }}
+    {% if any('journals') %}
+    ANTI JOIN (SELECT * FROM {{ ref('journal_claims') }} WHERE reported AND log IS NULL AND NOT is_after_journal) given_up
+        USING (client, message)
+    {% endif %}
+    WHERE outcome = 'pending'
     {% if any('expiring_clients') %}
     UNION
     SELECT client, message FROM {{ ref('undelivered') }} SEMI JOIN {{ ref('expiring_clients') }} USING (client)

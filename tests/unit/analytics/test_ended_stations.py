@@ -8,10 +8,14 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report.summary import summary
+from roamcast.middleware.model.delivery_log import EXPIRED
+from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics import audit_events, simulated
-from tests.unit.analytics.audit_world import NOON, A, C, World, story
+from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, World, of_severity, story
 from tests.unit.analytics.auditing import audit, run_night, run_whole
+from tests.unit.analytics.night_series import found
 from tests.unit.analytics.reports import about
+from tests.unit.analytics.restating_world import RestatingWorld
 
 HEIR, LOST = 1, 0
 
@@ -77,6 +81,34 @@ def test_one_run_misses_the_end_of_a_lost_log_which_excuses_no_later_loss(
     assert [gap["affects_day"] for gap in summary(night, about("all"))["coverage"]["doubts"]] == [True]
 
 
+def test_one_run_does_not_call_a_restatement_false_that_the_end_of_a_lost_log_explains() -> None:
+    world = RestatingWorld((A, B))
+    world.traffic(A)
+    uploaded = len(world.logs[2])
+    world.ack(B)
+    world.log(1, "closed", 2, LOST, world.vector[1][2])
+    world.next_day(stations=(1,))
+    del world.logs[2][uploaded:]
+    segments = [each for each in world.days(2) if (each.station, each.header["seq"]) != (2, 2)]
+    segments[-1].closed = world.logs[2][-1][0]
+    night = run_whole(segments)
+    assert found(night) == [("evidence", "bob", (0, 0)), ("log_lost", "", (0, 0))]
+    coverage = summary(night, about("all"))["coverage"]
+    assert all(each["affects_day"] for each in coverage["doubts"])
+    assert "may have logged more after segment 1" in coverage["doubts"][0]["witness"]
+
+
+@pytest.mark.parametrize(("skips", "expected"), [(True, ["missing"]), (False, [])])
+def test_the_loss_of_a_station_does_not_excuse_what_it_had_skipped(skips: bool, expected: list[str]) -> None:
+    world = RestatingWorld((A, B))
+    cut = world.vector[2][2]
+    world.send(B)  # which never reaches station 1
+    if skips:
+        world.skip(B, 2)
+    world.log(1, "closed", 2, LOST, cut)
+    assert [row["kind"] for row in of_severity(audit(world.days(1)), "violation")] == expected
+
+
 @pytest.mark.parametrize("there", [True, False])
 def test_the_log_of_a_station_that_was_retired_must_be_whole(there: bool) -> None:
     world = story()
@@ -87,6 +119,21 @@ def test_the_log_of_a_station_that_was_retired_must_be_whole(there: bool) -> Non
         segment.closed = NOON + simulated.DAY
     night = run_night([s for s in line if there or s is not last], "2027-01-15", CarriedState())
     assert night.report.verdict == ("clean" if there else "undecided")
+
+
+def test_the_missing_end_of_a_retired_station_is_a_gap_although_no_peer_has_seen_that_segment() -> None:
+    world = RestatingWorld((A, B))
+    uploaded = len(world.logs[2])
+    world.log(2, "member", B, INCARNATION[B], EXPIRED, list(world.vector[2]))
+    world._make(2, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+    world.log(1, "closed", 2, HEIR, world.vector[1][2])
+    del world.logs[2][uploaded:]
+    world.now += simulated.DAY
+    world.attach(B, 1, gap=True)
+    made = world.nights(without=[(2, 1)])
+    assert [night.report.verdict for night in made] == ["undecided", "undecided"]
+    assert "log_ends_early" in [kind for kind, _, _ in found(made[0])]
 
 
 def test_an_incarnation_whose_join_is_ordered_tomorrow_comes_last() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.checks.report import Report
-from roamcast.analytics.model.days import span
+from roamcast.analytics.model.days import HOUR, span
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.options import GRACE, LogContext, Options
 from roamcast.analytics.model.verdict import CLEAN, UNDECIDED
@@ -133,6 +133,28 @@ def test_a_loss_explains_a_gap_before_its_removal_is_final(is_logged: bool, with
     world.attach(A, 1, gap=True)
     rows = world.nights(without=without)[1].report.findings.to_pylist()
     assert [(row["kind"], row["severity"]) for row in rows if row["host"] == "ann"] == [expected]
+
+
+def test_a_loss_that_is_not_final_explains_no_earlier_gap() -> None:
+    world = RestatingWorld((A, B))
+    world.attach(A, 1, gap=True)
+    world.now += HOUR
+    world.log(1, "lossy", 2)
+    assert violations(world.nights()[0].report) == {"gap_unexplained"}
+
+
+def test_the_missing_end_of_a_log_may_have_the_expiry_that_explains_a_gap() -> None:
+    world = RestatingWorld((A, B))
+    world.log(1, "handoff", A, INCARNATION[A], 2, 2)  # an attempt that ann abandons
+    world.now += HOUR
+    uploaded = len(world.logs[1])
+    world.log(1, "member", A, INCARNATION[A], EXPIRED, list(world.vector[1]))
+    world._make(1, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+    world.attach(A, 2, gap=True)
+    assert audit(world.days(1)).verdict == CLEAN
+    del world.logs[1][uploaded:]
+    assert audit(world.days(1)).verdict == UNDECIDED
 
 
 def test_the_verdict_says_that_it_cannot_check_a_lost_state() -> None:

@@ -8,7 +8,7 @@ from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, VIOLATED
 from roamcast.analytics.nightly.carried import CarriedState
-from tests.unit.analytics.audit_world import A, B, C, of_severity, story
+from tests.unit.analytics.audit_world import A, B, C, of_severity, resume, story
 from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.midnight import MIDNIGHT
 from tests.unit.analytics.reports import DAY
@@ -74,6 +74,24 @@ def test_a_journal_cannot_hide_a_repeat_that_the_stations_have_logged(is_in_jour
         world.journal[A].pop()
     [row] = of_severity(audit(world.segments(journals=(A,))), "violation")
     assert (row["kind"], row["host"], (row["slot"], row["n"])) == ("duplicate", "ann", message)
+
+
+def test_a_journal_cannot_hide_that_both_entries_of_a_resent_message_were_delivered() -> None:
+    world = attached_world()
+    first = world.send(C)
+    world.ack(A)
+    resume(world, C, 2, world.received_vector(C), world.received_vector(C), alone=True)
+    world.number[C] -= 1
+    second = world.send(C)
+    world.replicate()
+    for station, entry in ((1, second), (2, first)):
+        world.log(station, "duplicate", len(world.order[station]), *entry)
+    world.attach(A, 2)
+    world.base[A][first[0]] -= 1
+    world.change(2, "session", {"host": A}, base=list(world.base[A]))
+    world.ack(A)
+    del world.journal[A][1:]
+    assert [row["kind"] for row in of_severity(audit(world.segments(journals=(A,))), "violation")] == ["duplicate"]
 
 
 def test_a_journal_that_begins_with_a_send_need_not_have_earlier_deliveries() -> None:

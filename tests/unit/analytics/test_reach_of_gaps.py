@@ -7,7 +7,7 @@ import pytest
 from roamcast.analytics.model.days import DAY
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity, resume
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.restating_world import RestatingWorld
 
@@ -86,18 +86,19 @@ def test_a_gap_may_hide_all_sessions_of_a_new_device() -> None:
     assert hosts_in_doubt(world) == {"ann", "bob"}
 
 
-@pytest.mark.parametrize(("has_handoff", "severity"), [(True, "violation"), (False, "undecided")])
-def test_an_entry_in_transit_excuses_a_loss_only_if_the_log_may_lack_the_end_of_the_session(
-    has_handoff, severity
-) -> None:
+@pytest.mark.parametrize("report", ["within the log", "by its position", "by its token"])
+def test_an_entry_in_transit_excuses_a_loss_only_if_the_host_reports_more_than_the_log_has(report: str) -> None:
     world = RestatingWorld((A, B))
-    lost, _ = world.traffic(B)
-    world.skip(A, 2)
-    if not has_handoff:
-        world.omit(1, "handoff", host=A)
-    world._make(1, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    uploaded, before = len(world.logs[1]), list(world.vector[1])
+    message = world.send(A)
     world.replicate()
-    world.logs[1].pop()
-    for report in (world.nights()[0].report, audit(world.days(1))):
-        assert "origin_log_missing" in {row["kind"] for row in of_severity(report, "undecided")}
-        assert ("missing", *lost) in {(row["kind"], row["slot"], row["n"]) for row in of_severity(report, severity)}
+    if report == "by its position":
+        world.ack(A)
+    resume(world, A, 2, world.vector[2], before, alone=True)
+    world.log(2, "token", A, INCARNATION[A], 2, list(world.vector[2] if report == "by its token" else before))
+    world.change(2, "resumed", {"host": A}, acked=list(world.vector[2]))
+    del world.logs[1][uploaded:]
+    for made in (world.nights()[0].report, audit(world.days(1))):
+        assert "origin_log_missing" in {row["kind"] for row in of_severity(made, "undecided")}
+        lost = [(row["kind"], row["slot"], row["n"]) for row in of_severity(made, "violation")]
+        assert lost == ([("missing", *message)] if report == "within the log" else [])

@@ -10,10 +10,11 @@ from roamcast.middleware.model.settings import SECOND
 from tests.unit.analytics.logged_group import LoggedGroup
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import entries
+from tests.unit.middleware.failover.operations import lose
 
 
-def subscribed(**homes):
-    net = LoggedGroup(1, 2, 3)
+def subscribed(copies=2, **homes):
+    net = LoggedGroup(1, 2, 3, copies=copies)
     a, w = net.attach(**homes)
     a.subscribe()
     net.run(12 * SECOND)
@@ -93,6 +94,39 @@ def test_an_omission_among_optional_messages_is_never_counted(monkeypatch, in_fl
     a.acknowledge()
     assert "omitted" not in a.got
     assert net.audited() == [(kinds, {reason: 1})]
+
+
+def test_an_end_that_was_lost_with_its_station_leaves_the_subscription_in_force() -> None:
+    net, a, w = subscribed(copies=1, a=1, w=2)
+    net.lose, a.misses = entries(of=1), (Uack, Msg, Welcome)
+    configure(net, 1, deny=[a])
+    net.run(2 * SECOND)
+    assert [event for _, event, _ in net.logs[1]].count("ended") == 1
+    a.suspend()
+    a.misses = ()
+    lose(net, 1)
+    a.move(2)
+    for _ in range(2):
+        net.next_day()
+        w.publish("delivered")
+    assert a.got.count("delivered") == 2
+    assert findings(net)[1:] == [[], []]
+
+
+def test_a_subscription_that_was_lost_with_its_station_is_not_in_force_on_later_days() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    a, w = net.attach(a=1, w=2)
+    net.lose = entries(of=1)
+    a.subscribe()
+    lose(net, 1)
+    a.move(2)
+    net.run(20 * SECOND)
+    for _ in range(2):
+        net.next_day()
+        w.publish("withheld")
+        w.send("direct", "a")
+    assert a.got == ["+t", "Discontinuity", "SubscriptionEnded", "direct", "direct"]
+    assert findings(net)[1:] == [[], []]
 
 
 def test_a_topic_message_from_before_the_log_waits_overnight() -> None:

@@ -22,3 +22,18 @@ def test_a_spool_must_not_repeat_an_acknowledged_message(readers: tuple[int, ...
     night = world.nights()[1]
     assert violations(night) == [(kind, "ann") for kind in expected]
     assert found(night) == [(kind, "ann", message) for kind in expected]
+
+
+@pytest.mark.parametrize(("again", "verdict"), [(1, "violated"), (0, "undecided")])
+def test_a_reported_repeat_hides_none_of_the_next_day(again: int, verdict: str) -> None:
+    world = RestatingWorld((A, B))
+    messages = [world.send(B), world.send(B)]
+    world.replicate()
+    for host in (A, B):
+        world.ack(host)
+    for epoch, message in ((2, messages[1]), (3, messages[again])):
+        world.next_day()
+        world.attach(A, 2)
+        world.change(2, "session", {"host": A, "e": epoch}, at=-2, spool=list(message), base=list(world.vector[2]))
+    world.next_day()
+    assert [night.report.verdict for night in world.nights()] == ["clean", "violated", verdict, "clean"]
