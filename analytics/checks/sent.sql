@@ -10,8 +10,8 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
--- Besides the omissible messages, a station omits a direct message whose body was lost with its origin, and no log
--- says which stations had a body. The finding is undecided if such messages can account for it.
+-- The finding is undecided if omissible messages can account for it. So can the direct messages of a station that was
+-- lost on an earlier day, because the state does not carry the events that say which bodies were lost with it.
 -- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
 WITH omissible AS (
     SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_omissible) AS is_omissible
@@ -22,11 +22,11 @@ WITH omissible AS (
     LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
     LEFT JOIN (SELECT slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY slot) e ON e.slot = x.slot
     {% endif %}
-    WHERE c.is_omissible {{ 'OR e.wall <= d.wall' if lost }}
+    WHERE c.is_omissible {{ 'OR e.wall < ' ~ unaudited_from if lost }}
     GROUP BY c.client, c.epoch, c.high, u.position)
 SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
     if(excused >= count, concat(', perhaps because ',
-        if(is_omissible, 'of a refusal at another station or a delivery to an earlier device',
+        if(is_omissible, 'of a refusal at another station, a lost body or a delivery to an earlier device',
             'a body was lost with its station')), '') AS remark
 FROM (
     SELECT d.client, d.station, d.epoch, d.wall, u.id AS message,

@@ -31,12 +31,17 @@ HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
 
 -- table differing_claims
 -- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
--- message, because it is contested, or because the host's earlier device has acknowledged it. That acknowledgement may
--- reach the station after it has logged the new device's base.
-SELECT c.*, a.id IS NOT NULL OR i.client IS NOT NULL AS is_omissible
+-- message: it is contested, its body was lost with its origin, or the host's earlier device has acknowledged it. That
+-- acknowledgement may reach the station after it has logged the new device's base.
+SELECT c.*, a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
+{% if any('body_lost_events') %}
+LEFT JOIN (
+    SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('body_lost_events') }}
+    WHERE {{ among('slot', cuts) }}) b ON b.station = c.station AND b.id = c.id
+{% endif %}
 LEFT JOIN (
     SELECT DISTINCT client, message
     FROM {{ ref('inherited_messages') }} SEMI JOIN {{ ref('differing_sessions') }} USING (client)) i

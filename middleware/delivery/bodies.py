@@ -16,6 +16,7 @@ from functools import partial
 from itertools import islice
 
 from roamcast.middleware.delivery.places import Places
+from roamcast.middleware.model.delivery_log import BODY_LOST
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem
 from roamcast.middleware.model.settings import MIB, SECOND
@@ -284,6 +285,7 @@ class Bodies:
         row = wanted.row
         del self._wanted[row.id]
         station.lost_bodies.add(row.id)
+        station.log(BODY_LOST, *row.id)
         station.notice(
             "alarm",
             "body-lost",

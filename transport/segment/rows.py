@@ -101,6 +101,7 @@ CODES_OF_EVENTS: Final = (
     log.RESTATED,
     log.ACK,
     log.LOSSY,
+    log.BODY_LOST,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

@@ -8,7 +8,7 @@ from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import NO_COUNT, place
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld
 from tests.unit.analytics.night_series import delivered, found, nights
@@ -156,14 +156,31 @@ def test_a_message_that_follows_the_end_of_its_subscription_is_a_surplus() -> No
     assert found(world.nights()[0]) == [("sent_extra", "ann", (0, 0))]
 
 
-@pytest.mark.parametrize(("index", "severity"), [(0, "violation"), (2, "undecided")])
-def test_only_a_direct_message_may_have_lost_its_body_with_its_station(index, severity) -> None:
+@pytest.mark.parametrize(
+    ("index", "is_logged", "is_next_day", "verdict"),
+    [
+        (2, True, False, "clean"),
+        (2, False, False, "violated"),
+        (2, True, True, "undecided"),
+        (0, True, True, "violated"),
+    ],
+)
+def test_only_a_direct_message_may_have_lost_its_body_with_its_station(index, is_logged, is_next_day, verdict) -> None:
     world = CountingWorld()
-    three_messages(world)
+    messages = three_messages(world)
     world.log(1, "closed", 2, 0, world.vector[1][2])
+    if is_logged:
+        world.log(1, "body_lost", *messages[2])
     world.attach(A, 1, gap=True)
+    if is_next_day:
+        world.next_day(stations=(1,))
+        world.logs[1][-1][2][2] = [2, 0, world.vector[1][2]]
+        world.next_day(stations=())
     world.ack(A, lambda entries: entries[:index] + entries[index + 1 :])
-    assert [row["kind"] for row in of_severity(audit(world.segments()), severity)] == ["not_sent"]
+    night = world.nights()[-1]
+    assert night.report.verdict == verdict
+    assert [kind for kind, _, _ in found(night) if kind != "discontinuity"] == ["not_sent"] * (verdict != "clean")
+    assert delivered(night) == 2 + (not is_next_day)
 
 
 @pytest.mark.parametrize("values", [(1 << 62, 0, 0), (1, 1 << 62, 0), (1, 0, -(1 << 63)), (1 << 40, 7, 7)])

@@ -149,6 +149,7 @@ def test_event_codes_are_stable() -> None:
         "restated",
         "ack",  # with its count
         "lossy",
+        "body_lost",
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"
