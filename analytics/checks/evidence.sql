@@ -87,8 +87,8 @@ HAVING max(s.reported) > coalesce(max(x.highest), 0)
 
 -- check log_ends_early if cuts | length > lost | length
 -- says the log of station {station} ends before its retirement: it lacks its last entry, {message}
--- Finds a lack of evidence: a station has handed its hosts over, and its log lacks the last of its own entries. No other
--- station need have seen the segment that it closed last, so the files alone do not show this.
+-- Finds a lack of evidence: a station has handed its hosts over, and its log lacks the last of its own entries. No
+-- other station need have seen the segment that it closed last, so the files alone do not show this.
 -- Example: station 2 retires after its entry 9, and is switched off before it has uploaded the segment with that entry.
 SELECT {{ severity_of('sent_at', 'slot', otherwise='undecided') }} AS severity, slot AS station, id AS message, wall
 FROM {{ ref('entries') }}

@@ -109,10 +109,11 @@ FROM (
     SELECT -1 - station AS receiver, message, position AS place, 0 AS turn, id
     FROM {{ ref('placements') }} SEMI JOIN {{ ref('unproved_stations') }} USING (station)
     {% if any('duplicate_events') %}
-    -- An entry that repeats no other keeps its place, because a station that orders it too late takes it for a duplicate.
+    -- An entry that repeats no other keeps its place: a station that orders it too late takes it for a duplicate.
     ANTI JOIN (
         SELECT d.station, d.id FROM {{ ref('suppressed') }} d JOIN {{ ref('entries') }} x ON x.id = d.id
-        WHERE x.kind <> {{ Kind.REFUSED }} {{ 'AND x.is_resent' if not (lost or gap_ends) }}) undelivered_entries USING (station, id)
+        WHERE x.kind <> {{ Kind.REFUSED }} {{ 'AND x.is_resent' if not (lost or gap_ends) }}) undelivered_entries
+        USING (station, id)
     {% endif %}
     WHERE scope <> {{ TO_NOBODY }} AND NOT repeats_settled
     UNION ALL

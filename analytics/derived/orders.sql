@@ -180,8 +180,8 @@ GROUP BY slot
 -- table station_progress
 -- One row for each station and origin, with the highest unsettled entry of that origin that the station has ordered.
 -- The log of a station that joined begins with its backlog, which lacks the entries that nobody needed. That part does
--- not show how far the station had come, so it is left out, and `highest` may be null. A later segment of a station that
--- earlier nights know is no such beginning, although the settled entries leave holes in it too.
+-- not show how far the station had come, so it is left out, and `highest` may be null. A later segment of a station
+-- that earlier nights know is no such beginning, although the settled entries leave holes in it too.
 WITH beginnings AS (
     {% if floor %}
     SELECT station, min_by(wall, position) AS began FROM {{ ref('order_events') }}

@@ -140,6 +140,31 @@ ANTI JOIN {{ ref('ack_events') }} a
     ON a.host = s.host AND a.incarnation = s.incarnation AND a.epoch = s.epoch AND a.cursor <= s.cursor
 WHERE s.confirmed <> 0
 
+-- view hosts_ended_in_transit
+-- One row for each host whose expiry or departure a gap may hide although the repair does not show it. A station logs
+-- either when it decides it, but restates it only once the entry that publishes it is ordered. The row is from the
+-- first restatement that shows it. Those after the first one that has all such entries of the gap are not believed.
+WITH in_transit AS (
+    SELECT r.station, r.wall, max(x.n) AS n
+    FROM {{ ref('restatements') }} r
+    JOIN {{ ref('order_events') }} x ON x.slot = r.station AND x.n > {{ pick('r.delivered', 'r.station') }}
+    WHERE r.is_repair AND NOT {{ among('r.station', intact) }} AND x.hlc <= r.backdated
+        AND x.kind IN ({{ Kind.LEAVE }}, {{ Kind.PROGRESS }})
+    GROUP BY r.station, r.wall),
+later AS (
+    SELECT h.*, h.what > k.what OR h.life > k.life AS has_ended,
+        min(if({{ pick('h.delivered', 't.station') }} >= t.n, h.wall, {{ NEVER }}))
+            OVER (PARTITION BY h.host, t.station) AS all_ordered_at
+    FROM {{ ref('repaired_hosts') }} k
+    JOIN in_transit t ON t.station = k.home OR k.epoch = 0
+    JOIN {{ ref('restated_hosts') }} h ON h.host = k.host AND h.wall >= t.wall
+    WHERE k.turn = 1)
+SELECT *
+FROM (
+    SELECT *, row_number() OVER (PARTITION BY host ORDER BY wall, station) AS turn
+    FROM later WHERE has_ended AND wall <= all_ordered_at)
+WHERE turn = 1
+
 -- table adopted_member
 -- One row for each enrolment, expiry or departure of a host that a repair shows and the logs lack, as a `member` event.
 --
@@ -170,7 +195,12 @@ WHERE h.what = {{ ENROLLED }}
 UNION ALL
 SELECT DISTINCT h.file, h.station, h.seg, h.off, if(h.what = {{ ENROLLED }}, 0, h.backdated), h.host, h.incarnation,
     greatest(h.what, {{ EXPIRED }}), h.passed
-FROM latest h
+FROM (
+    {% set columns = 'file, station, seg, off, backdated, host, incarnation, what, life, epoch, home, passed' %}
+    SELECT {{ columns }} FROM latest
+    {% if not repairs_only_state %}
+    UNION ALL SELECT {{ columns }} FROM {{ ref('hosts_ended_in_transit') }}
+    {% endif %}) h
 LEFT JOIN attended s
     ON s.host = h.host AND s.incarnation = h.incarnation AND s.epoch = h.epoch AND h.what = {{ EXPIRED }}
 ANTI JOIN {{ ref('member_events') }} m

@@ -33,7 +33,8 @@ HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
 -- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
 -- message: it is contested, its body was lost with its origin, or the host's earlier device has acknowledged it. That
 -- acknowledgement may reach the station after it has logged the new device's base.
-SELECT c.*, a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }} AS is_omissible
+SELECT c.*,
+    a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested

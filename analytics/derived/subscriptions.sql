@@ -283,7 +283,8 @@ LEFT JOIN {{ ref('succession') }} o ON o.slot = a.holder % {{ SLOT_LIMIT }} AND 
 LEFT JOIN failovers f ON f.client = x.client AND (x.cursor > {{ BEFORE }} OR NOT a.is_seen)
     AND f.previous_epoch = if(a.is_seen, x.epoch, a.holder_epoch)
 LEFT JOIN (
-    SELECT * FROM {{ ref('all_entries') }} CROSS JOIN {{ all_slots('k', 'station') }} WHERE kind = {{ Kind.PROGRESS }}) e
+    SELECT * FROM {{ ref('all_entries') }} CROSS JOIN {{ all_slots('k', 'station') }}
+    WHERE kind = {{ Kind.PROGRESS }}) e
     ON e.station = x.station AND {{ pick('e.position', 'e.station') }} = x.last
 {% endif %}
 

@@ -89,8 +89,8 @@ HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NO
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }}
     {% if any('journals') %}
-    ANTI JOIN (SELECT * FROM {{ ref('journal_claims') }} WHERE reported AND log IS NULL AND NOT is_after_journal) given_up
-        USING (client, message)
+    ANTI JOIN (SELECT * FROM {{ ref('journal_claims') }} WHERE reported AND log IS NULL AND NOT is_after_journal)
+        given_up USING (client, message)
     {% endif %}
     WHERE outcome = 'pending'
     {% if any('expiring_clients') %}
