@@ -128,6 +128,17 @@ def test_a_station_that_is_cut_off_does_not_supersede_a_host(group, office):
         assert not station.status()["expired_hosts"]
 
 
+def test_an_enrolment_at_a_station_that_is_cut_off_does_not_empty_a_group_that_it_has_missed(group):
+    name, s1, s2 = new_name(), group.station("s1"), group.station("s2")
+    group.cut("s1", silent=True)
+    try:
+        s2.admin.groups.set("missed", ["office"])
+        s1.admin.hosts.enrol(name, groups=["missed"])
+    finally:
+        group.restore()
+    assert {station.admin.groups.get("missed").hosts for station in group.stations} == {("office", name)}
+
+
 def test_a_station_that_was_down_does_not_supersede_a_host(group, office):
     stale, keys = group.station("s1"), {new_name(): generate_keys() for _ in range(2)}
     while_stopped, while_starting = keys

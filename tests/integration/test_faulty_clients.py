@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 
@@ -14,6 +15,7 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.transport.wire.host import encode_up
 from tests.integration.station.raw_connections import GREETING, dial
+from tests.support.kernels import needs_byte_counts
 from tests.support.waiting import until
 from tests.support.wire_hosts import COMMAND, HEARTBEAT, MORE, WireHost
 
@@ -52,6 +54,22 @@ def test_heartbeats_in_a_flood_that_is_cut_off(group: LocalGroup, via: str) -> N
             stack.callback(host.reset)
             host.tcp.sendall(b"".join(host.seal(PING, 20) + host.seal(HEARTBEAT, flags=COMMAND) for _ in range(100)))
             assert host.tcp.recv(1)
+
+
+@needs_byte_counts
+def test_an_endless_message_through_a_relay_is_cut_off(group: LocalGroup) -> None:
+    """libzmq would keep all parts in memory until the last one arrives."""
+    group.enrol("endless")
+    with ExitStack() as stack:
+        tunnel = stack.enter_context(closing(Tunnel(group.relay.url, "s1", RouteOptions(), lambda: None)))
+        host = stack.enter_context(closing(WireHost(group.credential("endless"), tunnel.endpoint)))
+        with suppress(ConnectionError):
+            host.send(PING)  # which tells the station its name
+            assert host.tcp.recv(1)
+            host.send(bytes(250_000), 200, MORE)
+        host.wait_closed()
+    closed = re.compile(r"connection_closed: host 'endless'.*(connection-memory-max|finishing a message)")
+    until(lambda: closed.search(group.stations[0].output()), "the station has closed the connection")
 
 
 @pytest.mark.long
