@@ -454,8 +454,17 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
 -- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
 -- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
+-- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
-SELECT if({{ 'true' if lost else 'false' }}{% for slot in gaps_of_day %} OR wall > {{ reach.get(slot, 0) }}{% endfor %},
-        'undecided', 'violation') AS severity,
-    client, station, place, wall
-FROM {{ ref('gap_notices') }} WHERE reason IS NULL AND wall < {{ margin_start }}
+SELECT n.client, n.station, n.place, n.wall,
+    CASE
+        WHEN {{ 'true' if lost else 'false' }}{% for slot in gaps_of_day %} OR n.wall > {{ reach.get(slot, 0) }}{% endfor %}
+            THEN 'undecided'
+        WHEN a.has_unlogged_attempts THEN {{ severity_of('n.wall', *gap_ends) }}
+        ELSE 'violation'
+    END AS severity
+FROM {{ ref('gap_notices') }} n
+JOIN (
+    SELECT client, count(DISTINCT epoch) <= max(epoch) - min(epoch) AS has_unlogged_attempts
+    FROM {{ ref('logged_sessions') }} GROUP BY client) a ON a.client = n.client
+WHERE n.reason IS NULL AND n.wall < {{ margin_start }}

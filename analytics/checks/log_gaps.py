@@ -137,11 +137,13 @@ class _Log:
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
         """Return the gap of a lost station. Its open segment is lost with it, even if no finding shows that.
 
-        There is no gap if the station has closed a segment after the loss, and nothing else is missing.
+        There is no gap if the station has closed a segment after the loss, and nothing else is missing. Later nights no
+        longer read that segment, but a state of 0.5.0 or later would list the gap if there were one.
         """
         listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
         declared = max(row["wall"] for row in self.roster.station_ends if row["slot"] == self.slot)
-        is_complete = not findings and any(file.closed > declared for file in self.files)
+        was_complete = self.slot in self.options.before.ended and not listed and not self.options.ignored_later_subs
+        is_complete = not findings and (was_complete or any(file.closed > declared for file in self.files))
         if is_complete or any(gap.is_final for gap in listed):
             return None
         first = self._first_segment(findings)

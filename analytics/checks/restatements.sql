@@ -18,13 +18,15 @@ hosts AS (
     LEFT JOIN {{ ref('clients') }} c ON c.host = h.host AND c.incarnation = h.incarnation),
 -- A host that only lost stations have seen may have vanished with them. One whose revocation is logged may have been
 -- forgotten (`forget-after`); no message is pending for it. A new host's ENROL entry may still wait for its second
--- copy. If a host's enrolment is in a gap, its first incarnation may be too. Such a host is `below_window`.
+-- copy. If a host's enrolment is in a gap, its first incarnation may be too. Such a host is `below_window`. If
+-- its enrolment was lost with its station, the others learn of it only with its first session there.
 histories AS (
-    SELECT l.host, max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
+    SELECT l.host, if(bool_or(m.what = {{ ENROLLED }}) OR min(x.id) > 0, 0, min(i.first_wall)) AS known_from,
+        max_by(l.client, l.turn) AS client, min(x.id) AS enrolment, max(m.what) AS what,
         bool_or(NOT {{ among('l.first_session % ' ~ SLOT_LIMIT, lost) }}) AS has_survived,
         bool_or(x.id IS NOT NULL OR l.first_session IS NOT NULL OR m.wall < {{ since - grace }}) AS is_replicated,
         min(if(m.what = {{ ENROLLED }}, {{ item('m.base', 'shiftright(l.host, 32)') }}, NULL)) AS enrolled_after
-    FROM {{ ref('client_starts') }} l
+    FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} i ON i.client = l.client
     LEFT JOIN {{ ref('member_events') }} m ON m.host = l.host
     LEFT JOIN (
         SELECT c.host, x.id FROM {{ ref('entries') }} x JOIN {{ ref('clients') }} c ON c.client = x.client
@@ -43,7 +45,7 @@ differences AS (
         coalesce({{ n_of('k.enrolment') }}, k.enrolled_after + 1, 0)
                 <= {{ pick('r.delivered', 'shiftright(k.host, 32)') }}
             AND k.is_replicated AND coalesce(k.what, 0) <> {{ LEFT }}
-            AND (k.has_survived OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
+            AND ((k.has_survived AND k.known_from <= r.wall) OR NOT {{ among('shiftright(k.host, 32)', lost) }}),
         (h.client IS NULL AND h.incarnation <> 0 {{ 'AND k.what IS NOT NULL' if any('doubts') }})
             OR h.what > coalesce(k.what, 0))
     UNION ALL
