@@ -24,7 +24,7 @@ def save(directory: Path, state: CarriedState) -> None:
 def as_of_0_3(state: CarriedState, **keys: Any) -> CarriedState:
     """Return the state after it was stored in the format of version 0.3.0, with other values for some keys."""
     plain = json.loads(state.text())
-    del plain["counted"]
+    del plain["counted"], plain["ignored_later_subs"]
     plain |= {
         "schema": 1,
         "backlog": {name: digest for name, digest in plain.pop("tables").items() if name in carried.BACKLOG_FILES},
