@@ -138,7 +138,8 @@ def test_a_removal_is_durable_before_the_claims_that_name_it_are_used(three):
     net.tick(3, lambda core: core.close_station(1, 0))
     net.run(SECOND)
     claims = next(frame for source, _, frame in net.held if source == 3 and frame.view.closed)
-    effects = net.tick(2, lambda core: core.receive_peer(3, claims))
+    logged, *effects = net.tick(2, lambda core: core.receive_peer(3, claims))
+    assert logged == fx.Logged("lossy", (1,)), "an event precedes the write with which it becomes durable"
     assert isinstance(effects[0], fx.Persist)
     assert net.view(2).closed.keys() == {1}
 
