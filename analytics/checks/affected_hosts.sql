@@ -51,23 +51,27 @@ FROM {{ ref('sessions_with_unknown_past') }} o JOIN {{ ref('logged_sessions') }}
 WHERE o.is_late
 GROUP BY o.client
 
--- view clients_beyond_short_logs
--- One row for each client and each station whose log may end early and lack part of that client's history.
+-- view short_logs
+-- One row for each station whose log may end early, with the time of the first entry that it lacks.
 --
 -- A log whose segments are complete can still end early, because its upload lags or its clock is far ahead. The only
--- sign is that it lacks own entries which other stations have, and those may just be in transit. Its missing end can
--- hide deliveries only from before a session to which no logged handoff leads, and only if all of this holds:
+-- sign is that it lacks own entries which other stations have, and those may just be in transit.
+SELECT station, wall
+FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }}
+
+-- view clients_beyond_short_logs
+-- One row for each client and each station of `short_logs` whose log may lack part of that client's history.
+--
+-- The missing end can hide deliveries only from before a session to which no logged handoff leads, and only if all of
+-- this holds:
 --
 -- - The log has no later session of the client, nor its JOIN entry.
 -- - The previous session is in no log, or the host's report of it goes beyond the logged order.
 --
 -- It can also hide the expiry that explains a gap notice.
-WITH short_logs AS (
-    SELECT station
-    FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }}),
-unlogged AS (
+WITH unlogged AS (
     SELECT l.station, x.slot, min(x.n) AS n
-    FROM {{ ref('entries') }} x CROSS JOIN short_logs l WHERE {{ pick('x.position', 'l.station') }} IS NULL
+    FROM {{ ref('entries') }} x CROSS JOIN {{ ref('short_logs') }} l WHERE {{ pick('x.position', 'l.station') }} IS NULL
     GROUP BY l.station, x.slot)
 SELECT s.client, u.station
 FROM {{ ref('sessions_with_unknown_past') }} o
@@ -84,4 +88,4 @@ WHERE {{ pick('j.position', 'u.station') }} IS NULL AND (o.former IS NULL OR s.c
     OR (r.client IS NOT NULL
         AND {{ item('coalesce(r.given, s.base)', 'u.slot') }} > greatest(u.n - 1, {{ item('p.base', 'u.slot') }})))
 UNION
-SELECT n.client, l.station FROM {{ ref('gap_notices') }} n CROSS JOIN short_logs l WHERE n.reason IS NULL
+SELECT n.client, l.station FROM {{ ref('gap_notices') }} n CROSS JOIN {{ ref('short_logs') }} l WHERE n.reason IS NULL

@@ -14,6 +14,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES
 from roamcast.analytics.model.options import Head, LogContext
 from roamcast.analytics.model.tables import UNDECIDED
@@ -23,13 +24,14 @@ UNSIGNED_STATUS = "unsigned"
 """The status of a complete segment whose station has no known keys."""
 
 
-def with_ends(before: LogContext, closed: Sequence[Mapping[str, Any]], since: int) -> LogContext:
-    """Add the stations that the `closed` events end. A lost station's log counts as missing only on the day of loss."""
+def with_ends(before: LogContext, roster: Roster, since: int) -> LogContext:
+    """Add the stations that have ended. A lost station's log counts as missing only on the day of the loss."""
+    closed = roster.station_ends
     lost = {row["slot"] for row in closed if row["heir"] == 0 and row["wall"] < since}
     return replace(
         before,
         ended=before.ended | lost | {row["slot"] for row in closed if row["precedes_logs"]},
-        retired=frozenset(row["slot"] for row in closed if row["heir"] != 0),
+        retired=roster.retired,
         lost_at=dict(sorted((row["slot"], row["wall"]) for row in closed if row["heir"] == 0)),
     )
 

@@ -37,27 +37,28 @@ FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.hor
 
 -- table sessions_crossing_gaps if any('doubts')
 -- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's
--- order. If its earlier acknowledgements are in that gap, a restatement may show how far it had come. `base` is then
--- the restated one, and otherwise the session's own.
+-- order. The host's next HELLO counts as an acknowledgement. If the earlier ones are in that gap, a restatement may
+-- show how far the session had come. `base` is then the restated one, and otherwise the session's own.
 WITH progress AS (
     SELECT client, epoch, max(if(wall < {{ unaudited_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
         min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
-    FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation) GROUP BY client, epoch),
+    FROM {{ ref('acks') }} GROUP BY client, epoch),
 restated AS (
     SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
     FROM {{ ref('restated_session_events') }} r
     JOIN {{ ref('clients') }} c ON c.host = r.host AND c.incarnation = r.incarnation
-    JOIN progress p ON p.client = c.client AND p.epoch = r.epoch AND r.cursor < p.first_of_day
+    JOIN progress p ON p.client = c.client AND p.epoch = r.epoch
+    WHERE r.cursor < p.first_of_day OR r.wall < {{ unaudited_from }}
     GROUP BY p.client, p.epoch, r.station),
 last_hidden AS (
     SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
     FROM {{ ref('log_gaps') }} GROUP BY station)
 SELECT s.session, s.client, coalesce(r.base, s.base) AS base
 FROM {{ ref('logged_sessions') }} s
-JOIN progress p ON p.client = s.client AND p.epoch = s.epoch AND p.low < p.high
+JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
 LEFT JOIN last_hidden g ON g.station = s.station
-WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
+WHERE greatest(p.low, r.low) < least(p.high, coalesce(g.position, 1)) AND NOT {{ among('s.station', lost) }}
 
 -- view last_reports
 -- One row for each session whose final position the host itself reported when it began the next one, at the time

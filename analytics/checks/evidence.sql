@@ -85,12 +85,12 @@ ANTI JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = s.client
 GROUP BY s.station
 HAVING max(s.reported) > coalesce(max(x.highest), 0)
 
--- check log_ends_early if cuts | length > lost | length
+-- check log_ends_early if retired
 -- says the log of station {station} ends before its retirement: it lacks its last entry, {message}
 -- Finds a lack of evidence: a station has handed its hosts over, and its log lacks the last of its own entries. No
 -- other station need have seen the segment that it closed last, so the files alone do not show this.
 -- Example: station 2 retires after its entry 9, and is switched off before it has uploaded the segment with that entry.
 SELECT {{ severity_of('sent_at', 'slot', otherwise='undecided') }} AS severity, slot AS station, id AS message, wall
-FROM {{ ref('entries') }}
-WHERE n = {{ lookup('slot', cuts, 0) }} AND NOT has_origin AND greatest(hlc, wall) < {{ margin_start }}
-    AND {{ among('slot', reach | reject('in', lost) | reject('in', gaps_of_day) | list) }}
+FROM {{ ref('entries') }} JOIN (SELECT slot, highest FROM {{ ref('streams') }}) t USING (slot)
+WHERE n = {{ lookup('slot', cuts, 'highest') }} AND NOT has_origin AND greatest(hlc, wall) < {{ margin_start }}
+    AND {{ among('slot', retired | select('in', reach) | reject('in', lost) | reject('in', gaps_of_day) | list) }}

@@ -458,8 +458,8 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE
-        WHEN {{ 'true' if lost else 'false' }}{% for slot in gaps_of_day %} OR n.wall > {{ reach.get(slot, 0) }}{% endfor %}
-            THEN 'undecided'
+        WHEN {{ 'true' if lost else 'false' }}
+            {% for slot in gaps_of_day %} OR n.wall > {{ reach.get(slot, 0) }}{% endfor %} THEN 'undecided'
         WHEN a.has_unlogged_attempts THEN {{ severity_of('n.wall', *gap_ends) }}
         ELSE 'violation'
     END AS severity

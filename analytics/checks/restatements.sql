@@ -136,10 +136,8 @@ SELECT d.station, d.client, d.message, min(d.wall) AS wall,
     {% endif %}
     END AS severity
 FROM differences d LEFT JOIN {{ ref('clients') }} c ON c.client = d.client
-LEFT JOIN (
-    SELECT station, wall FROM {{ ref('entries_missing_at_origin') }}
-    WHERE {{ not until }} AND severity = 'undecided' AND NOT {{ among('station', gap_ends) }}) short_log
-    ON short_log.station <> d.station AND short_log.wall <= d.wall + {{ margin }}
+LEFT JOIN {{ ref('short_logs') }} short_log
+    ON {{ not until }} AND short_log.station <> d.station AND short_log.wall <= d.wall + {{ margin }}
 {% if any('doubts') %}
 CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
 {% endif %}

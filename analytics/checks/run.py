@@ -79,7 +79,7 @@ def _period(workspace: Workspace, options: Options) -> Period:
 
 def _repaired(workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options) -> Roster:
     """Adopt from the restatements what the logs or the carried state lack, and return the new roster."""
-    before = completeness.with_ends(options.before, roster.station_ends, options.since)
+    before = completeness.with_ends(options.before, roster, options.since)
     gaps = find_gaps(completeness.segments(loaded.table(), before, options.until), loaded, roster, options)
     repairs = gaps.repairs
     workspace.enter(Restatements(roster.restatements, repairs))
@@ -115,7 +115,7 @@ def _check_logs(
 
 
 def _check_files(workspace: Workspace, loaded: LoadedFiles, roster: Roster, options: Options) -> list[Finding]:
-    before = completeness.with_ends(options.before, roster.station_ends, options.since)
+    before = completeness.with_ends(options.before, roster, options.since)
     mentioned = {row["slot"] for row in workspace.fetch("mentioned_stations")}
     mentioned |= {row[column] for row in roster.station_ends for column in ("slot", "heir")}
     files = loaded.table()
@@ -163,5 +163,6 @@ def _evidence(loaded: LoadedFiles, roster: Roster, options: Options, gaps: Seque
         gap_ends={gap.station: gap.until + options.margin for gap in ended} | of_day,
         last_unknown={gap.station: gap.last_unknown for gap in gaps if gap.last_unknown},
         ended=options.before.ended | set(roster.cuts),
+        retired=roster.retired,
         reach=_reach(loaded, options),
     )

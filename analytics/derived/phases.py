@@ -63,6 +63,8 @@ class Evidence(Phase):
     """The highest entry of an origin that the gaps have removed from all logs."""
     ended: Collection[int]
     """The stations that were retired or lost."""
+    retired: Collection[int]
+    """The stations that have handed their hosts over, including those whose removal is not final."""
     reach: Mapping[int, int]
     """The time up to which each station's log extends."""
 

@@ -47,6 +47,8 @@ class Roster:
     names: list[str]
     station_ends: list[Row]
     """The `closed` events."""
+    retired: frozenset[int]
+    """The stations that have handed their hosts over, including those whose removal is not final."""
     broken_journals: set[int]
     """The clients whose journals lack segments, or have damaged or duplicate ones."""
     restatements: list[Restatement]
@@ -86,7 +88,9 @@ def build_roster(
     owners = {file.file: numbers[_author(file)] for file in journals if _author(file) in numbers}
     restatements = list(complete_restatements(loaded.segments))
     station_ends = workspace.fetch("logged_station_ends")
-    roster = Roster(slots, clients, names, station_ends, _broken(journals, owners), restatements, adopted)
+    retirements = [*workspace.fetch("logged_retirements"), *(row for row in station_ends if row["heir"])]
+    retired = frozenset(row["slot"] for row in retirements)
+    roster = Roster(slots, clients, names, station_ends, retired, _broken(journals, owners), restatements, adopted)
 
     # A vector needs at least one column, and no station has slot 0.
     workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))

@@ -45,6 +45,10 @@ WHERE turn = 1
 SELECT station, slot, heir, cut, wall, seg = 0 AS precedes_logs
 FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir
 
+-- query logged_retirements if any('retired_events')
+-- One row for each station that has retired according to another, even if its removal is not final.
+SELECT DISTINCT slot FROM {{ ref('retired_events') }}
+
 -- table recalled_departures
 -- One row for each client of a forgotten host that a log mentions again, as a carried `member` event without a time.
 -- For example, the last segment of a lost station is found months later, with a session of bob. Without his departure,

@@ -140,9 +140,13 @@ def _heads(report: Report, carried: CarriedState) -> dict[Log, Head]:
 
 
 def _read_from(report: Report, heads: Mapping[Log, Head]) -> dict[Log, int]:
-    """Return the first segment of each log that has an unsettled entry or reaches into the next day."""
+    """Return the first segment of each log that has an unsettled entry or reaches into the next day.
+
+    A station that has retired writes no more segments, so its last one is read again until its removal is final.
+    """
     unsettled = {row["file"] for row in report.workspace.fetch("unsettled_files")}
-    first = {log: seq + 1 for log, (seq, _) in heads.items()}
+    leaving = report.roster.retired - report.roster.cuts.keys()
+    first = {log: seq if log[0] in leaving else seq + 1 for log, (seq, _) in heads.items()}
     for file in _station_files(report):
         continues = sum(file.used.values()) < file.count or file.closed >= report.options.until
         if file.log in first and (continues or file.file in unsettled):

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from roamcast.middleware.model.delivery_log import CLOSED, LOSSY
+from roamcast.middleware.model.delivery_log import CLOSED
 from roamcast.middleware.model.effects import Halt, SendPeer
 from roamcast.middleware.model.rows import covers
 from roamcast.middleware.model.station_frames import Claims
@@ -133,9 +133,9 @@ class Group:
 
     def _set_view(self, view: View) -> None:
         if view != self.station.view:
-            for slot in view.unfinished_losses:
-                if slot not in self.station.view.lossy:
-                    self.station.log(LOSSY, slot)
+            for announcement in view.unfinished_removals:
+                if announcement not in self.station.view.unfinished_removals:
+                    self.station.log(*announcement)
             self._deliverable += self.station.set_view(view)
 
     def take_deliverable(self) -> list[int]:

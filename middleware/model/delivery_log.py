@@ -52,6 +52,8 @@ CLOSED = "closed"
 LOSSY = "lossy"
 """A station that may have had the only copy of an entry was declared lost, so hosts are notified of a gap from now on.
 Its `CLOSED` event waits for every other member, which can take days. Each restatement repeats this one until then."""
+RETIRED = "retired"
+"""A station has handed its hosts over, so its log ends. Like `LOSSY`, this is repeated until its `CLOSED` event."""
 BODY_LOST = "body_lost"
 """No remaining station has the payload of the direct message (slot, n), so this station's sessions skip it."""
 HOST = "host"
@@ -205,6 +207,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     RESTATED: {"position": INT, "delivered": INTS, "closed": INTS},
     LOSSY: {"slot": INT},
     BODY_LOST: {"slot": INT, "n": INT},
+    RETIRED: {"slot": INT},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from roamcast.middleware.model.delivery_log import LOSSY, RETIRED
 from roamcast.middleware.model.rows import Vector
 
 
@@ -98,9 +99,11 @@ class View:
         return tuple(slot for slot, ending in self.final.items() if not ending.successor)
 
     @property
-    def unfinished_losses(self) -> tuple[int, ...]:
-        """The `lossy` stations whose removal is not final."""
-        return tuple(slot for slot in self.lossy if slot not in self.final)
+    def unfinished_removals(self) -> list[tuple[str, int]]:
+        """The (event, slot) with which the delivery log announces removals that are not final."""
+        events = [(LOSSY, slot) for slot in self.lossy]
+        events += [(RETIRED, slot) for slot, successor in sorted(self.closed.items()) if successor]
+        return [(event, slot) for event, slot in events if slot not in self.final]
 
     def cut_of(self, slot: int, value: int) -> int:
         """Return `value`, a number in the stream `slot`, limited to that stream's cut if it has one."""

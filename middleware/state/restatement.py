@@ -13,7 +13,6 @@ from roamcast.middleware.model.delivery_log import (
     ENROLLED,
     EXPIRED,
     LEFT,
-    LOSSY,
     RESTATED,
     RESTATED_HOST,
     RESTATED_SESSION,
@@ -40,7 +39,7 @@ class Restatement:
         if self._hosts is None:
             self._hosts = deque(station.registry.states)
             events.append(Logged(RESTATING, (station.table.last_position, station.vector())))
-            events += (Logged(LOSSY, (slot,)) for slot in station.view.unfinished_losses)
+            events += (Logged(event, (slot,)) for event, slot in station.view.unfinished_removals)
         while self._hosts:
             if _is_migrating(station, self._hosts[0]):
                 return events

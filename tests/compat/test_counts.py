@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.middleware.model.delivery_log import ACK
+from roamcast.middleware.model.delivery_log import ACK, BODY_LOST, LOSSY, RETIRED
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.transport.segment.reader import read_segment
 from tests.compat import counted_night
@@ -20,7 +20,7 @@ from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SI
 from tests.compat.typescript import devices as typescript
 from tests.compat.typescript.package import unpack_package
 from tests.compat.unfinished_work import start_relay
-from tests.support.station_patches import OMITTED, keep_events_in_tail, omit_from_frames
+from tests.support.station_patches import OMITTED, announce_removals, keep_events_in_tail, omit_from_frames
 
 CodeOf = Callable[[Release], Path]
 AGENTS = {"python": RELEASES, "typescript": SINCE_0_3, "kotlin": SINCE_0_4}
@@ -78,16 +78,16 @@ def test_an_omission_is_found_with_every_released_agent(code_of: CodeOf, tmp_pat
     assert {name: night.delivered_to(name) for name in hosts} == expected
 
 
-def has_logged_ack(station: Path) -> bool:
+def has_logged(station: Path, event: str) -> bool:
     logged = (read_segment(segment_path(station, seq).read_bytes()) for seq in segments(station))
-    return any(len(segment.columns(ACK).get("c", ())) for segment in logged)
+    return any(len(segment.columns(event).get("wall", ())) for segment in logged)
 
 
 @pytest.fixture(scope="module")
 def upgraded(code_of: CodeOf, tmp_path_factory: pytest.TempPathFactory) -> Night:
     """The night of a station that was killed while only its store had the `ack` events, and then upgraded.
 
-    bob reads the messages before the upgrade, and cy after it.
+    bob reads the messages before the upgrade, and cy after it. The log also has the events that 0.5.0 does not know.
     """
     home = tmp_path_factory.mktemp("upgrade")
     with Deployment(home, code_of(V0_5), RECORDED_AT, patch=keep_events_in_tail) as released:
@@ -101,13 +101,14 @@ def upgraded(code_of: CodeOf, tmp_path_factory: pytest.TempPathFactory) -> Night
         counted_night.wait_acknowledged(released, "bob")
         released.call("submit", "bob", "send", "ada", b"this commit stores the last acknowledgement")
         released.kill("north")
-    assert not has_logged_ack(home / "north")
-    with Deployment(home, clock=RECORDED_AT.replace(hour=13)) as current:
+    assert not has_logged(home / "north", ACK)
+    with Deployment(home, clock=RECORDED_AT.replace(hour=13), patch=announce_removals) as current:
         current.start("north")
         current.attach("cy", "north")
         assert counted_night.read(current, "cy") == TEXTS
         counted_night.wait_acknowledged(current, "cy")
         current.stop("north")
+    assert all(has_logged(home / "north", event) for event in (LOSSY, RETIRED, BODY_LOST))
     return counted_night.audit(home)
 
 

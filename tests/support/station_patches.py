@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.model import delivery_log
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.state.queues import Queues
+from roamcast.middleware.state.station import StationState
 from roamcast.mss_station.log import writer
 from roamcast.transport.wire.host_fast import decode_item
 
@@ -41,6 +43,19 @@ def omit_from_frames() -> None:
         emit(downlink, channels, prev, last, [each for each in entries if not _is_omitted(each[1].item)])
 
     Downlink._emit = emit_others
+
+
+def announce_removals() -> None:
+    """Log the events about a lost or retired station with each session, for a station that does not exist."""
+    log = StationState.log
+
+    def log_more(station, event, *values):
+        if event == delivery_log.SESSION:
+            for more in ((delivery_log.LOSSY, 9), (delivery_log.RETIRED, 9), (delivery_log.BODY_LOST, 9, 1)):
+                log(station, *more)
+        log(station, event, *values)
+
+    StationState.log = log_more
 
 
 def keep_events_in_tail() -> None:

@@ -102,6 +102,7 @@ CODES_OF_EVENTS: Final = (
     log.ACK,
     log.LOSSY,
     log.BODY_LOST,
+    log.RETIRED,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

@@ -141,12 +141,16 @@ class Truth:
     def has_gap_notice(self, client: Client, epoch: int) -> bool:
         return (client, epoch) in self.sessions and bool(self.sessions[client, epoch].gap)
 
+    def reports(self, client: Client, epoch: int) -> list[Event]:
+        """Return the events whose `c` is a position of a session: its `ack` events, and the next session's start."""
+        reports = [each for each in self.events[ACK] if each.e == epoch]
+        reports += [each for each in self.events[SESSION] if each.le == epoch]
+        return [each for each in reports if each.client == client]
+
     def acknowledgement(self, client: Client, place: Place) -> Event | None:
-        """Return the first event by which the client has come so far. A session reports where the last one ended."""
-        reports = [each for each in self.events[ACK] if each.e == place[0]]
-        reports += [each for each in self.events[SESSION] if each.le == place[0]]
-        own = (each for each in reports if each.client == client and each.c >= place[1])
-        return min(own, key=lambda each: each.wall, default=None)
+        """Return the first event by which the client has come so far."""
+        reports = (each for each in self.reports(client, place[0]) if each.c >= place[1])
+        return min(reports, key=lambda each: each.wall, default=None)
 
     def count_of(self, client: Client, place: Place) -> Event | None:
         """Return the `ack` event whose count covers a place."""

@@ -84,14 +84,12 @@ class _Night:
                 yield "the host was at a station whose log has a gap"
             if self._is_open(gap) and self._may_have_earlier_device(host, gap):
                 yield "a gap may hide a session of the host's earlier device"
-            if gap.end < self.since and self._catches_up(host, gap):
-                yield "the host catches up on the time of an earlier gap"
+        if any(map(self._catches_up, self._events(SESSION, host))):
+            yield "the host catches up on entries of a missing segment"
         if row["kind"] == "below_window" and self._begins_before_earlier_device(host):
             yield "a new device begins before what the old one acknowledged on an earlier day"
         if row["kind"] == "below_window" and self._outlives_its_backlog(host):
             yield "the host continues without a notice after its expiry or departure"
-        if self._receives_from_missing_segment(host):
-            yield "the host acknowledges a message whose position is in a missing segment"
         if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
             yield PLANTED
 
@@ -132,26 +130,16 @@ class _Night:
         has_join = any(each.kind == Kind.JOIN for each in self._events(ORDER, host))
         return existed and (has_join or any(each.at == JOINED_AT for each in self._events(SESSION, host)))
 
-    def _catches_up(self, host: int, gap: Gap) -> bool:
-        """Return whether the host is active tonight, and had not acknowledged all that was sent up to the gap's end."""
-        reached = {each.station: each.c for each in self._events(ACK, host) if each.wall < self.since and each.c > 0}
-        old = (each for each in self.truth.events[ORDER] if each.hlc <= gap.end + MARGIN)
-        ends = {each.station: each.position for each in old}
-        was_past = any(reached[slot] >= ends.get(slot, 0) for slot in reached.keys() - self.truth.lost.keys())
-        return not was_past and self._is_active(host)
-
-    def _receives_from_missing_segment(self, host: int) -> bool:
+    def _catches_up(self, session: Event) -> bool:
+        """Return whether a session advances tonight, and had yet to pass a position in a missing segment."""
         truth = self.truth
-        hidden = {(each.station, each.position) for each in truth.events[ORDER] if each.file.is_missing}
-        return any(
-            (session.station, each.place[1]) in hidden and self.since <= ack.wall < self.until
-            for each in truth.receipts
-            if each.client[0] == host and (session := truth.sessions.get((each.client, each.place[0])))
-            if (ack := truth.acknowledgement(each.client, each.place))
+        reports = truth.reports(session.client, session.e)
+        low, high = (max([0, *(each.c for each in reports if each.wall < time)]) for time in (self.since, self.until))
+        return low < high and any(
+            each.position > low and each.n > component(session.base, each.slot)
+            for each in truth.events[ORDER]
+            if each.station == session.station and each.file.is_missing and each.wall < self.until
         )
-
-    def _is_active(self, host: int) -> bool:
-        return any(each.wall >= self.since for name in (ACK, SESSION) for each in self._events(name, host))
 
     def _current_sessions(self, host: int) -> list[Event]:
         """Return the host's sessions that begin or advance tonight."""

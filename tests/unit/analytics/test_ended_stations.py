@@ -136,6 +136,24 @@ def test_the_missing_end_of_a_retired_station_is_a_gap_although_no_peer_has_seen
     assert "log_ends_early" in [kind for kind, _, _ in found(made[0])]
 
 
+@pytest.mark.parametrize("has_last_entry", [True, False])
+def test_a_retired_station_needs_no_log_while_its_removal_waits(has_last_entry: bool) -> None:
+    world = RestatingWorld((A, B))
+    uploaded = len(world.logs[2])
+    world._make(2, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+    if not has_last_entry:
+        del world.logs[2][uploaded:]
+    for _ in range(2):
+        world.log(1, "retired", 2)
+        world.next_day(stations=(1,))
+    world.log(1, "closed", 2, HEIR, world.vector[1][2])
+    world.next_day(stations=())
+    made = world.nights(without=[(2, 1), (2, 2), (2, 3)])
+    assert [night.report.verdict for night in made] == ["clean" if has_last_entry else "undecided"] * 4
+    assert ("log_ends_early" in [kind for kind, _, _ in found(made[0])]) != has_last_entry
+
+
 def test_an_incarnation_whose_join_is_ordered_tomorrow_comes_last() -> None:
     """Its session is of today: without a place among the joins it was taken for the first one."""
     simulation, _ = simulated.run("mixed", 548390, skew=0)

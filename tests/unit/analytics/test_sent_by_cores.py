@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.delivery.downlink import Downlink
+from roamcast.middleware.model.delivery_log import BODY_LOST
 from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Body
 from tests.unit.analytics.logged_group import LoggedGroup
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import entries
@@ -204,3 +206,23 @@ def test_one_station_accepts_a_subscription_and_another_refuses_it(night, refuse
     net.run(5 * SECOND)
     assert_inferred_once(net, a, w, night, "subscription_contested")
     assert a.got == [*first, "direct", "SubscriptionEnded", "later"]
+
+
+def test_a_direct_message_whose_body_is_lost_is_not_owed() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1, lean_bytes=300)
+    w, b = net.attach(w=1, b=1)
+    b.suspend()
+    net.run(12 * SECOND)
+    w.send("x" * 400, "b")
+    w.suspend()
+    net.hold = lambda source, target, frame: isinstance(frame, Body)
+    b.move(2)
+    net.held.clear()
+    lose(net, 1)
+    net.release()
+    w.move(3)
+    w.send("after", "b")
+    net.run(30 * SECOND)
+    assert [text for text in b.got if text != "Discontinuity"] == ["after"]
+    assert [values for _, event, values in net.logs[2] if event == BODY_LOST]
+    assert [set(kinds) - {"discontinuity"} for kinds in findings(net)] == [set()]

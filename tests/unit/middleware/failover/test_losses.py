@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.delivery_log import CLOSED, LOSSY, Logged
+from roamcast.middleware.model.delivery_log import CLOSED, LOSSY, RETIRED, Logged
 from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, ResumeToken, Seen, Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
@@ -211,3 +211,17 @@ def test_the_log_explains_a_gap_while_the_removal_waits_for_another_station():
     net.start(3)
     net.run(20 * SECOND)
     assert losses(net.cores[1].restate(Restatement(), 100)) == []
+
+
+def test_the_log_announces_a_retirement_while_the_removal_waits_for_another_station():
+    def removals(effects):
+        return [each for each in effects if isinstance(each, Logged) and each.event in (RETIRED, LOSSY, CLOSED)]
+
+    net = Group(1, 2, 3)
+    net.kill(2)
+    net.kill(3)
+    assert removals(net.tick(1, lambda core: core.close_station(2, 1))) == [Logged(RETIRED, (2,))]
+    assert removals(net.cores[1].restate(Restatement(), 100)) == [Logged(RETIRED, (2,))]
+    net.start(3)
+    net.run(20 * SECOND)
+    assert removals(net.cores[1].restate(Restatement(), 100)) == []

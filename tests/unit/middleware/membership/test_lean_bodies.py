@@ -6,12 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.delivery_log import BODY_LOST
 from roamcast.middleware.model.effects import HandedOver, Notice
 from roamcast.middleware.model.host_frames import Msg, NoSession, Welcome
 from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from roamcast.middleware.model.station_frames import Adopt, Body, DataBatch, Keep, Kept, Pull
-from roamcast.middleware.state.station import StationState
 from tests.unit.middleware.delivery.stored import backlog, entries, kept, lean
 
 LARGE = b"x" * 400
@@ -108,17 +106,6 @@ def test_a_body_that_no_remaining_station_has_is_declared_lost_with_an_alarm(gon
     net.run(60 * SECOND)
     assert kept(net) == 0
     assert net.cores[3].station.lost_bodies == set()
-
-
-def test_the_delivery_log_names_a_lost_body(gone, monkeypatch):
-    logged = []
-    monkeypatch.setattr(StationState, "log", lambda station, *event: logged.append((station.own, *event)))
-    net, _ = gone()
-    (row,) = [row for row in entries(net, 3) if row.lean]
-    net.held.clear()
-    net.release()
-    net.run(30 * SECOND)
-    assert [each for each in logged if each[1] == BODY_LOST] == [(3, BODY_LOST, *row.id)]
 
 
 def test_an_answer_from_before_a_membership_change_does_not_count(gone):
