@@ -68,7 +68,8 @@ FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT
 -- - The log has no later session of the client, nor its JOIN entry.
 -- - The previous session is in no log, or the host's report of it goes beyond the logged order.
 --
--- It can also hide the expiry that explains a gap notice.
+-- It can also hide the expiry that explains a gap notice. If it lacks a PROGRESS entry, that entry may have published
+-- the end of a subscription of a host that has since moved.
 WITH unlogged AS (
     SELECT l.station, x.slot, min(x.n) AS n
     FROM {{ ref('entries') }} x CROSS JOIN {{ ref('short_logs') }} l WHERE {{ pick('x.position', 'l.station') }} IS NULL
@@ -87,5 +88,12 @@ LEFT JOIN {{ ref('resumptions') }} r ON r.client = s.client AND r.epoch = s.epoc
 WHERE {{ pick('j.position', 'u.station') }} IS NULL AND (o.former IS NULL OR s.cursor > coalesce(e.highest, 0)
     OR (r.client IS NOT NULL
         AND {{ item('coalesce(r.given, s.base)', 'u.slot') }} > greatest(u.n - 1, {{ item('p.base', 'u.slot') }})))
+{% if any('changes') %}
+UNION
+SELECT o.client, l.station
+FROM {{ ref('sessions_with_unknown_past') }} o JOIN {{ ref('short_logs') }} l ON l.station = o.former
+SEMI JOIN {{ ref('changes') }} c ON c.client = o.client AND c.is_sub
+SEMI JOIN {{ ref('entries') }} x ON x.slot = l.station AND x.kind = {{ Kind.PROGRESS }} AND NOT x.has_origin
+{% endif %}
 UNION
 SELECT n.client, l.station FROM {{ ref('gap_notices') }} n CROSS JOIN {{ ref('short_logs') }} l WHERE n.reason IS NULL

@@ -379,7 +379,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- - The notices of a loss precede its `closed` event, and a `lossy` event announces them. A station before 0.6.0 logs
 --   none, so the next night decides about a notice just before midnight.
 -- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
---   the loss.
+--   the loss. A station that was declared lost just as it retired ends with a successor, and counts if it is `lossy`.
+{% set has_loss = lost or any('lossy_events', among('slot', cuts)) %}
 WITH inherited AS (
     SELECT DISTINCT l.client
     FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
@@ -407,14 +408,17 @@ notices AS (
         i.client IS NOT NULL AND e.session IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
             l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
-        {% if lost %}, p.epoch IS NULL AS may_follow_loss{% endif %}
+        {% if has_loss %}, p.epoch IS NULL AS may_follow_loss{% endif %}
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('client_starts') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
     LEFT JOIN after_expiry e ON e.session = s.session
-    {% if lost %}
+    {% if has_loss %}
     LEFT JOIN (
         SELECT DISTINCT client, epoch FROM {{ ref('logged_sessions') }}
-        WHERE NOT gap AND wall > (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) + {{ grace }}) p
+        WHERE NOT gap AND wall > {{ grace }} + (
+            SELECT max(wall) FROM {{ ref('closed_events') }} c
+            LEFT JOIN (SELECT slot FROM {{ ref('lossy_events') }}) y ON y.slot = c.slot
+            WHERE heir = 0 OR y.slot IS NOT NULL)) p
         ON p.client = s.client AND p.epoch = s.previous_epoch
     {% endif %}
     WHERE s.gap AND s.seen)
@@ -423,12 +427,12 @@ SELECT n.client, n.station, n.place, n.wall,
     CASE
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
-        {% if lost %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
+        {% if has_loss %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
         {% if any('lossy_events') %}WHEN n.wall >= y.wall - {{ margin }} THEN 'a station was lost'{% endif %}
     END AS reason
 FROM notices n
 {% if any('lossy_events') %}
-CROSS JOIN (SELECT min(wall) AS wall FROM {{ ref('lossy_events') }} WHERE NOT {{ among('slot', lost) }}) y
+CROSS JOIN (SELECT min(wall) AS wall FROM {{ ref('lossy_events') }} WHERE NOT {{ among('slot', cuts) }}) y
 {% endif %}
 LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = a.host AND c.began = a.began
@@ -454,7 +458,8 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
 -- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
 -- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
--- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided.
+-- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. A later
+-- night does not judge a notice again, because the `lossy` event that preceded it is not carried.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE
@@ -467,4 +472,4 @@ FROM {{ ref('gap_notices') }} n
 JOIN (
     SELECT client, count(DISTINCT epoch) <= max(epoch) - min(epoch) AS has_unlogged_attempts
     FROM {{ ref('logged_sessions') }} GROUP BY client) a ON a.client = n.client
-WHERE n.reason IS NULL AND n.wall < {{ margin_start }}
+WHERE n.reason IS NULL AND n.wall >= {{ unaudited_from - margin }} AND n.wall < {{ margin_start }}

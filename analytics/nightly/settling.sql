@@ -89,7 +89,9 @@ HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NO
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }}
     {% if any('journals') %}
-    ANTI JOIN (SELECT * FROM {{ ref('journal_claims') }} WHERE reported AND log IS NULL AND NOT is_after_journal)
+    ANTI JOIN (
+        SELECT * FROM {{ ref('journal_claims') }}
+        WHERE reported AND log IS NULL AND NOT (is_before_journal OR is_after_journal OR is_in_hole OR is_withheld))
         given_up USING (client, message)
     {% endif %}
     WHERE outcome = 'pending'

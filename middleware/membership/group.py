@@ -133,9 +133,9 @@ class Group:
 
     def _set_view(self, view: View) -> None:
         if view != self.station.view:
-            for announcement in view.unfinished_removals:
-                if announcement not in self.station.view.unfinished_removals:
-                    self.station.log(*announcement)
+            for event in view.removal_events:
+                if event not in self.station.view.removal_events:
+                    self.station.log(*event)
             self._deliverable += self.station.set_view(view)
 
     def take_deliverable(self) -> list[int]:

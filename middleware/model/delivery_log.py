@@ -51,9 +51,10 @@ CLOSED = "closed"
 """The removal of a station became final."""
 LOSSY = "lossy"
 """A station that may have had the only copy of an entry was declared lost, so hosts are notified of a gap from now on.
-Its `CLOSED` event waits for every other member, which can take days. Each restatement repeats this one until then."""
+Its `CLOSED` event waits for every other member, which can take days. Each restatement repeats this one until a `CLOSED`
+event shows the loss."""
 RETIRED = "retired"
-"""A station has handed its hosts over, so its log ends. Like `LOSSY`, this is repeated until its `CLOSED` event."""
+"""A station has handed its hosts over, so its log ends. Each restatement repeats this until its `CLOSED` event."""
 BODY_LOST = "body_lost"
 """No remaining station has the payload of the direct message (slot, n), so this station's sessions skip it."""
 HOST = "host"

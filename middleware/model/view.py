@@ -99,11 +99,13 @@ class View:
         return tuple(slot for slot, ending in self.final.items() if not ending.successor)
 
     @property
-    def unfinished_removals(self) -> list[tuple[str, int]]:
-        """The (event, slot) with which the delivery log announces removals that are not final."""
-        events = [(LOSSY, slot) for slot in self.lossy]
-        events += [(RETIRED, slot) for slot, successor in sorted(self.closed.items()) if successor]
-        return [(event, slot) for event, slot in events if slot not in self.final]
+    def removal_events(self) -> list[tuple[str, int]]:
+        """The (event, slot) of the delivery log for all that its `closed` events do not show.
+
+        A station that is declared lost just as it retires ends with a successor, and stays `lossy`.
+        """
+        retired = (slot for slot, successor in sorted(self.closed.items()) if successor and slot not in self.final)
+        return [(LOSSY, slot) for slot in self.lossy if slot not in self.lost] + [(RETIRED, slot) for slot in retired]
 
     def cut_of(self, slot: int, value: int) -> int:
         """Return `value`, a number in the stream `slot`, limited to that stream's cut if it has one."""

@@ -39,7 +39,7 @@ class Restatement:
         if self._hosts is None:
             self._hosts = deque(station.registry.states)
             events.append(Logged(RESTATING, (station.table.last_position, station.vector())))
-            events += (Logged(event, (slot,)) for event, slot in station.view.unfinished_removals)
+            events += (Logged(event, (slot,)) for event, slot in station.view.removal_events)
         while self._hosts:
             if _is_migrating(station, self._hosts[0]):
                 return events

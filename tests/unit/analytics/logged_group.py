@@ -10,6 +10,7 @@ from roamcast.middleware.model.effects import Logged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.restatement import Restatement
 from tests.unit.analytics import audit_events
+from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.night_series import found, nights
 from tests.unit.middleware.conftest import WALL
 from tests.unit.middleware.failover.group import Group
@@ -56,6 +57,13 @@ class LoggedGroup(Group):
             while not restatement.is_complete:
                 for event in core.restate(restatement, 64):
                     self._perform(slot, event)
+
+    def verdicts(self):
+        """Return the verdict of each night, and then that of one run over all logs."""
+        self.run(3 * SECOND)
+        segments = daily_segments(self.logs, self.midnights)
+        reports = [night.report for night in nights(segments, range(len(self.midnights) + 1))]
+        return [report.verdict for report in (*reports, audit(segments))]
 
     def audited(self):
         """Return the kinds of each night's findings, and its inferred deliveries by reason."""

@@ -226,3 +226,24 @@ def test_a_direct_message_whose_body_is_lost_is_not_owed() -> None:
     assert [text for text in b.got if text != "Discontinuity"] == ["after"]
     assert [values for _, event, values in net.logs[2] if event == BODY_LOST]
     assert [set(kinds) - {"discontinuity"} for kinds in findings(net)] == [set()]
+
+
+@pytest.mark.parametrize("is_failover", [True, False])
+def test_the_missing_end_of_a_log_may_have_the_end_of_a_subscription(is_failover) -> None:
+    net, a, w = subscribed(a=1, w=2)
+    uploaded = len(net.logs[1])
+    configure(net, deny=[a])
+    net.run(2 * SECOND)
+    a.suspend()
+    net.run(20 * SECOND)
+    if is_failover:
+        net.kill(1)
+        net.run(5 * SECOND)
+    a.move(2)
+    net.run(15 * SECOND)
+    w.publish("withheld")
+    w.send("direct", "a")
+    net.run(15 * SECOND)
+    assert net.verdicts() == ["clean", "clean"]
+    del net.logs[1][uploaded:]
+    assert net.verdicts() == ["undecided", "undecided"]

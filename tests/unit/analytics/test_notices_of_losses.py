@@ -1,0 +1,78 @@
+"""The gap notices and omissions that the loss of a station explains, and those that it does not."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.analytics.model.days import DAY
+from roamcast.middleware.model.settings import SECOND
+from tests.unit.analytics.audit_world import A, C, of_severity
+from tests.unit.analytics.auditing import audit
+from tests.unit.analytics.counting_world import CountingWorld
+from tests.unit.analytics.logged_group import LoggedGroup
+from tests.unit.analytics.test_sent import three_messages
+
+HEIR, LOST = 1, 0
+
+
+def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    (a,) = net.attach(a=2)
+    net.run(20 * SECOND)
+    net.crash(1)
+    net.crash(3)
+    net.tick(2, lambda core: core.close_station(1, LOST))
+    net.run(20 * SECOND)
+    for _ in range(3):
+        net.next_day()
+    assert a.got == ["Discontinuity"]
+    assert net.verdicts() == ["clean"] * 5
+
+
+def test_a_loss_that_races_a_retirement_explains_a_notice_on_a_later_day() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    a, w = net.attach(a=2, w=3)
+    a.suspend()
+    net.crash(1)
+    net.tick(2, lambda core: core.close_station(1, LOST))
+    net.tick(3, lambda core: core.close_station(1, 3))
+    net.run(20 * SECOND)
+    net.next_day()
+    net.next_day()
+    a.move(2)
+    w.send("direct", "a")
+    assert a.got == ["Discontinuity", "direct"]
+    assert net.verdicts() == ["clean"] * 4
+
+
+def test_a_loss_that_races_a_retirement_explains_only_the_first_notice() -> None:
+    world = CountingWorld((A, C))
+    world.log(1, "lossy", 2)
+    world.log(1, "closed", 2, HEIR, world.vector[1][2])
+    for has_gap in (True, False):
+        world.attach(A, 1, gap=has_gap)
+        world.ack(A)
+        world.now += DAY
+    world.send(C)
+    world.ack(C)
+    world.base[A] = list(world.vector[1])
+    world.attach(A, 1, gap=True)
+    world.ack(A)
+    assert [row["kind"] for row in of_severity(audit(world.days(3)), "violation")] == ["gap_unexplained"]
+
+
+@pytest.mark.parametrize(
+    ("heir", "index", "is_notified", "verdict"),
+    [(HEIR, 2, False, "violated"), (LOST, 2, False, "undecided"), (LOST, 0, True, "violated")],
+    ids=["no station was lost", "the host is not notified", "the message is a broadcast"],
+)
+def test_a_lost_body_alone_does_not_excuse_an_omission(heir, index, is_notified, verdict) -> None:
+    world = CountingWorld()
+    messages = three_messages(world)
+    world.log(1, "closed", 2, heir, world.vector[1][2])
+    world.log(1, "body_lost", *messages[index])
+    if is_notified:
+        world.attach(A, 1, gap=True)
+    world.ack(A, lambda entries: entries[:index] + entries[index + 1 :])
+    assert world.nights()[-1].report.verdict == verdict
+    assert audit(world.days(1)).verdict == verdict
