@@ -445,12 +445,13 @@ LEFT JOIN (
     GROUP BY host, began) u ON u.host = a.host AND u.began = a.began
 
 -- check discontinuity if any('gap_notices')
--- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {amount} discarded
--- Finds, as information, the notice of a gap that has a valid reason.
+-- says host {host} was notified of a gap in session {place} at station {station}: {reason}; {effect}
+-- Finds, as information, the notice of a gap that has a valid reason. After the loss of a station, the messages that
+-- the notice skips may have been delivered there.
 -- Example: bob stays away until station 1 expires him. When he returns, he is notified that messages were discarded.
 SELECT 'info' AS severity, *, greatest(discarded, 1) AS count,
-    concat(coalesce(CAST(discarded AS STRING), 'an unknown number of'), if(discarded = 1, ' message', ' messages'))
-        AS amount
+    concat(coalesce(CAST(discarded AS STRING), 'an unknown number of'), if(discarded = 1, ' message', ' messages'),
+        if(reason = 'a station was lost', ' without a logged delivery', ' discarded')) AS effect
 FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 HOST, SENT, SESSION, ORDER, MAIL, LIVE, NOWHERE = "host", "sent", "session", "order", "mail", "live", ""
 """The meanings of a finding's `place`: where its host received a message; where it sent one; a session's number; a
@@ -368,3 +370,8 @@ EVIDENCE = (*CAUSES, *CONSEQUENCES)
 def kind_of(name: str) -> Kind:
     """Return the texts of a kind of finding. An unknown kind gets only a title, which is made from its name."""
     return KINDS.get(name) or Kind(name.replace("_", " ").capitalize(), "", "")
+
+
+def heading_count(group: Mapping[str, Any]) -> int:
+    """Return the number in the heading of a group of findings. The `count` of a gap notice is one of messages."""
+    return int(group["rows" if group["kind"] == "discontinuity" else "count"])

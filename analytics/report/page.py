@@ -15,7 +15,7 @@ from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots, retention
 from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.formatting import counted, duration, short
-from roamcast.analytics.report.kinds import CAUSES, Kind, kind_of
+from roamcast.analytics.report.kinds import CAUSES, Kind, heading_count, kind_of
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.names import Names
 
@@ -40,6 +40,11 @@ class Box:
     cases: Sequence[Sequence[Json]]
     """The examples that are shown. Those about the same two messages are one case."""
     omitted: int
+
+    @property
+    def total(self) -> int:
+        """The number in its heading."""
+        return heading_count(self.group)
 
     @classmethod
     def of(cls, group: Json, limit: int) -> Box:

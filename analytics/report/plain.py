@@ -11,7 +11,7 @@ from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.formatting import counted, duration, sentence, share, shown
-from roamcast.analytics.report.kinds import kind_of
+from roamcast.analytics.report.kinds import heading_count, kind_of
 
 HOSTS = 10
 """The number of hosts that are shown."""
@@ -64,7 +64,7 @@ def _findings(summary: Mapping[str, Any]) -> list[str]:
     lines = []
     for group in summary["findings"]:
         if group["severity"] == VIOLATION or group["kind"] in ("discarded", "discontinuity"):
-            lines += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {group['count']:,}):"]
+            lines += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {heading_count(group):,}):"]
             for each in group["examples"][:3]:
                 lines += (
                     [f"  {sentence(each['lead'])}", f"    {each['witness']}"]

@@ -27,8 +27,9 @@ _FOLLOWS = "Fix the root cause first, as described under the verdict."
 _STRAY = "Move that file out of the logs: it is not where a station uploads to, so no upload replaces it. "
 _GONE = (
     "The group has declared {stations} lost, as `recover` does too, so nothing proves that log complete. If its "
-    "directory has survived, run `mss-station logs upload DIR {destination}`. A segment that was never closed has no "
-    "signature and cannot be used, so the day may stay undecided. Later days are checked without it."
+    "directory has survived, run `mss-station logs upload DIR {destination}` once, so that its closed segments are "
+    "checked. Unless it has closed one after its loss, the day of the loss and `--date all` stay undecided, and "
+    "nothing more can be done. Later days are checked without it."
 )
 _EARLIER = (
     "This may follow from an earlier gap in the logs, which the report lists as not checked. If a copy of those logs "

@@ -86,6 +86,8 @@ class _Night:
                 yield "a gap may hide a session of the host's earlier device"
         if any(map(self._catches_up, self._events(SESSION, host))):
             yield "the host catches up on entries of a missing segment"
+        if row["kind"] == "below_window" and self._starts_after_hidden_enrolment(host):
+            yield "the host was enrolled in a missing segment, and receives its first messages"
         if row["kind"] == "below_window" and self._begins_before_earlier_device(host):
             yield "a new device begins before what the old one acknowledged on an earlier day"
         if row["kind"] == "below_window" and self._outlives_its_backlog(host):
@@ -140,6 +142,11 @@ class _Night:
             for each in truth.events[ORDER]
             if each.station == session.station and each.file.is_missing and each.wall < self.until
         )
+
+    def _starts_after_hidden_enrolment(self, host: int) -> bool:
+        is_hidden = any(each.what == ENROLLED and each.file.is_missing for each in self._events(MEMBER, host))
+        advances = [each.wall for each in self._events(ACK, host) if each.c > 0]
+        return is_hidden and bool(advances) and advances[0] >= self.since
 
     def _current_sessions(self, host: int) -> list[Event]:
         """Return the host's sessions that begin or advance tonight."""

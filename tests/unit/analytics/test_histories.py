@@ -18,8 +18,6 @@ RECORDED = {path.name.split(".")[0]: path for path in Path(histories.__file__).p
 """The histories about which the audit was wrong once, and which have no directed test."""
 
 
-@pytest.mark.full("repeat-of-the-last-message-before-midnight", "topic-message-on-both-sides-of-an-unsub")
-@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(RECORDED))
 def test_a_history_that_has_found_a_fault(name: str) -> None:
     assert Outcome().judge(Audits.of(Truth.load(RECORDED[name]))).failures == []

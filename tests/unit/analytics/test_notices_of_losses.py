@@ -5,12 +5,17 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.report import plain
+from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.analytics.audit_world import A, C, of_severity
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld
-from tests.unit.analytics.logged_group import LoggedGroup
+from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
+from tests.unit.analytics.night_series import nights
+from tests.unit.analytics.reports import about
 from tests.unit.analytics.test_sent import three_messages
+from tests.unit.middleware.failover.operations import lose
 
 HEIR, LOST = 1, 0
 
@@ -76,3 +81,21 @@ def test_a_lost_body_alone_does_not_excuse_an_omission(heir, index, is_notified,
     world.ack(A, lambda entries: entries[:index] + entries[index + 1 :])
     assert world.nights()[-1].report.verdict == verdict
     assert audit(world.days(1)).verdict == verdict
+
+
+def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_may_have_delivered() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1, failover=False)
+    a, w = net.attach(a=1, w=2)
+    uploaded = len(net.logs[1])
+    for body in ("m1", "m2", "m3"):
+        w.send(body, "a")
+    a.suspend()
+    lose(net, 1)
+    del net.logs[1][uploaded:]
+    a.move(2)
+    net.run(20 * SECOND)
+    assert a.got[:4] == ["m1", "m2", "m3", "Discontinuity"]
+    (night,) = nights(daily_segments(net.logs, []), [0])
+    output = plain.text(summary(night, about()))
+    assert "a station was lost; 3 messages without a logged delivery" in output
+    assert "Notified of a gap (discontinuity, 2)" in output
