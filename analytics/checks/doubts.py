@@ -166,13 +166,14 @@ def _is_unknown_backlog(finding: Finding, doubt: Doubt, margin: int) -> bool:
 
 
 def _precedes_end_of_log(finding: Finding, doubt: Doubt, intact_until: int) -> bool:
-    """Return whether a doubt is about a log that ends early, and a finding was proved before that end.
+    """Return whether a doubt is about a log that ends early, and a finding was proved before that end."""
+    is_earlier = _is_dated(finding) and 0 < finding.get("wall", 0) < intact_until
+    return doubt.cause == "origin_log_missing" and (is_earlier or finding.get("station") == doubt.station)
 
-    A loss without a station has only the time of its message, and a journal has only the time of its host.
-    """
-    is_dated = bool(finding.get("station")) or finding["kind"] == "causal"
-    is_earlier = finding.get("station") == doubt.station or (is_dated and 0 < finding.get("wall", 0) < intact_until)
-    return doubt.cause == "origin_log_missing" and is_earlier
+
+def _is_dated(finding: Finding) -> bool:
+    """Return whether a finding has the time of its proof. A loss without a station has only that of its message."""
+    return bool(finding.get("station")) or finding["kind"] == "causal"
 
 
 def _is_of_day(doubt: Doubt) -> bool:
@@ -181,8 +182,8 @@ def _is_of_day(doubt: Doubt) -> bool:
 
 def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequence[int]) -> bool:
     is_in_time = bool(finding.get("wall", 0) <= doubt.until + margin)
-    if doubt.cause == "journal_ahead" and not doubt.affects_day and finding.get("station"):
-        return False  # what a station has logged does not depend on the journal's last moments before midnight
+    if doubt.cause == "journal_ahead" and not doubt.affects_day and _is_dated(finding):
+        return False  # its proof does not depend on the journal's last moments before midnight
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)

@@ -10,12 +10,13 @@ import pytest
 
 from roamcast.analytics.model.evidence import Segment
 from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.model.delivery_log import ORDER
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Violation
 from tests.soak.histories.faults import AFTER_COUNT, IN_FRAMES, IN_LOGS, Fault, Target, swaps
 from tests.soak.histories.logs import Calendar, journal_files, station_files
 from tests.soak.histories.simulation import Days
-from tests.soak.histories.truth import Truth
+from tests.soak.histories.truth import Harm, Truth
 from tests.unit.analytics.simulated_journals import Folders, close_journals, keep_journals
 
 TRIES = 3
@@ -80,7 +81,7 @@ def with_fault(correct: History, tally: Counter[str]) -> Truth | None:
 
 
 def why_invisible(truth: Truth) -> str | None:
-    """Return the reason for which not even complete logs would show the planted fault, if there is one."""
+    """Return the reason for which no log can tell the planted fault from correct behaviour, if there is one."""
     if (harm := truth.harm) is None:
         return "it has harmed no application"
     if truth.acknowledgement(harm.client, harm.place) is None:
@@ -91,7 +92,24 @@ def why_invisible(truth: Truth) -> str | None:
         return "no count covers it"
     if harm.kind in AFTER_COUNT and not truth.is_in_journal(harm.client, harm.place):
         return "no journal covers it"
+    if harm.kind == "swap" and _has_hidden_cause(truth, harm):
+        return "only a missing segment shows that one message caused the other"
     return None
+
+
+def _has_hidden_cause(truth: Truth, harm: Harm) -> bool:
+    """Return whether the audit lacks each receipt of the late message by a host whose answer has overtaken it."""
+    earlier = (each.entry for each in truth.receipts if each.client == harm.client and each.place < harm.place)
+    overtakers = [truth.entries[entry] for entry in earlier if entry in truth.entries]
+    sessions = [
+        truth.sessions.get((each.client, each.place[0]))
+        for each in truth.receipts
+        if each.entry == harm.entry
+        if any(sent.client == each.client and each.place <= (sent.taken_e, sent.taken_c) for sent in overtakers)
+    ]
+    orders = (each for each in truth.events[ORDER] if (each.slot, each.n) == harm.entry)
+    hidden = {each.station for each in orders if each.file.is_missing}
+    return bool(sessions) and all(each and (each.file.is_missing or each.station in hidden) for each in sessions)
 
 
 def _tries(correct: History) -> Iterator[tuple[str, Target]]:
