@@ -93,7 +93,8 @@ WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.
 -- delivery may have happened during the day.
 --
 -- A gap does not excuse a message that the host's own report rules out (`is_denied`). A topic message stays in doubt
--- even then, because the gap may also hide a change of the subscription.
+-- even then, because the gap may also hide a change of the subscription. Nor does a gap hide the position of a message
+-- that its station had yet to order at the restatement after it.
 WITH unproved AS (
     SELECT client, message, outcome FROM {{ ref('undelivered') }} WHERE outcome IN ('pending', 'missing', 'unverified')
     UNION ALL
@@ -120,6 +121,8 @@ explained AS (
         OR (d.is_denied AND d.left_at >= {{ unaudited_from }}) AS affects_day, d.outcome, false AS is_fallback
     FROM due d
     JOIN {{ ref('log_gaps') }} g ON g.station = d.station AND d.sent_at <= g.horizon
+    ANTI JOIN {{ ref('restatements') }} r
+        ON r.station = g.station AND r.wall = g.restated_at AND d.n > {{ pick('r.delivered', 'd.slot') }}
     LEFT JOIN {{ ref('sessions_crossing_gaps') }} t ON t.session = d.session AND d.n > {{ item('t.base', 'd.slot') }}
     WHERE d.session >= d.last_seen AND {{ pick('d.position', 'd.station') }} IS NULL
         AND NOT (d.is_denied AND d.is_unconditional)

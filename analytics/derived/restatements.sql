@@ -250,14 +250,15 @@ SELECT file, station, seg, off, wall, host, incarnation, topic, slot, n FROM {{ 
 --
 -- There is no row if a later change or a logged end explains the omission. Nor is there one if the host's own station,
 -- which would log the end, still restates the subscription, or if all the host's sessions are in intact logs
--- (`fully_logged`), so that no gap can hide the end.
+-- (`fully_logged`), so that no gap can hide the end. A carried session needs no predecessor, even if it is read again.
 WITH fully_logged AS (
     SELECT s.host, s.incarnation, max(s.epoch) AS epoch
     FROM {{ ref('session_events') }} s
     LEFT JOIN {{ ref('session_events') }} p
         ON p.host = s.host AND p.incarnation = s.incarnation AND p.epoch = s.previous_epoch
     GROUP BY s.host, s.incarnation
-    HAVING bool_and({{ among('s.station', intact) }} AND (s.previous_epoch = 0 OR s.seg = 0 OR p.epoch IS NOT NULL))),
+    HAVING bool_and({{ among('s.station', intact) }})
+        AND max(if(s.previous_epoch <> 0 AND p.epoch IS NULL, s.epoch, 0)) <= max(if(s.seg = 0, s.epoch, 0))),
 known AS (
     SELECT * FROM {{ ref('named_changes') }}
     UNION ALL
