@@ -103,7 +103,7 @@ merged AS (
     SEMI JOIN probes p ON p.client = m.client
     {% if any('duplicate_events') %}ANTI JOIN {{ ref('suppressed') }} d ON d.station = k.station
     AND d.id = m.id{% endif %}
-    WHERE m.is_sent AND NOT m.repeats_settled
+    WHERE m.is_sent AND NOT m.has_old_number
     GROUP BY k.station, m.client, m.number)
 SELECT log, max(earlier) AS earlier, min(later) AS later
 FROM (

@@ -10,7 +10,7 @@ FROM {{ ref('sends') }} s
 JOIN {{ ref('entries') }} x ON x.client = s.client AND x.number = s.number AND x.is_sent AND x.id <> s.id
 WHERE NOT s.is_resent
 
--- check sent_twice if floor and any('entries', 'repeats_settled')
+-- check sent_twice if floor and any('entries', 'has_old_number')
 -- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
 -- Finds an entry that a station did not suppress, although an earlier night has settled its sequence number. Every
 -- station had ordered the settled entry before this day began, so it must suppress the new one. The exception is an
@@ -20,7 +20,7 @@ WHERE NOT s.is_resent
 SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
 FROM {{ ref('entries') }} x JOIN {{ ref('placements') }} p ON p.id = x.id
 ANTI JOIN {{ ref('suppressed') }} d ON d.station = p.station AND d.id = p.id
-WHERE x.repeats_settled AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
+WHERE x.has_old_number AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
     AND (x.has_origin OR NOT {{ in_gap('x.slot', 'x.sent_at') }})
 GROUP BY x.client, x.number, x.id
 

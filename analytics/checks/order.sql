@@ -128,9 +128,10 @@ FROM (
     SELECT client, message, {{ NEVER }}, 0, message
     FROM {{ ref('surely_pending') }} SEMI JOIN {{ ref('unproved_clients') }} USING (client)
     {% endif %}) delivered
-{% if any('aliases') %}
+{% if any('aliases') or any('duplicate_events') %}
 -- Each entry of a resent message that was refused is a message of its own, and they have no order.
-ANTI JOIN (SELECT id FROM {{ ref('entries') }} WHERE is_resent AND kind = {{ Kind.REFUSED }}) refusals USING (id)
+ANTI JOIN (SELECT id FROM {{ ref('entries') }} WHERE (is_resent OR has_old_number) AND kind = {{ Kind.REFUSED }})
+    refusals USING (id)
 {% endif %}
 GROUP BY receiver, message
 

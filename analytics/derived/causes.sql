@@ -7,7 +7,7 @@
 -- in the logs, and `previous_clock` is the highest hybrid clock of its earlier messages.
 WITH numbered AS (
     SELECT x.client, x.number, min(x.id) AS id, count(*) AS copies, bool_and(x.is_resent) AS is_resent,
-        min(if(x.is_within_cut AND NOT x.repeats_settled, x.hlc, NULL)) AS hlc,
+        min(if(x.is_within_cut AND NOT x.has_old_number, x.hlc, NULL)) AS hlc,
     {% if any('journals') %}
         min(if(j.client IS NULL, x.place, coalesce(s.place, -1))) AS own_place
     FROM {{ ref('entries') }} x

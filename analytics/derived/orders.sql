@@ -94,16 +94,20 @@ FROM {{ ref('backlog_entries') }}
 -- resends.sql). (`scope`, `target`) is the audience: everybody, a host, a topic, the sender itself or nobody. `place`
 -- is how far the sender had received when it sent. Presence has no sender, so there it is the rank of the host's
 -- incarnation. `sent_at` is the time of acceptance. It is the earlier of the logged time, which may follow replication,
--- and the hybrid clock, which may be ahead. An entry `repeats_settled` if it has a sequence number that an earlier
--- night has settled, or repeats a message whose first entry is in no log.
+-- and the hybrid clock, which may be ahead. An entry `has_old_number` if an earlier night has settled its sequence
+-- number, or if its message's first entry is in no log. It then `repeats_settled` and is for nobody, unless it is a
+-- refusal, which always reaches the sender.
+{% set has_old_number -%}
+    ({{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AND NOT f.is_backlog
+        {{ 'OR r.id IS NOT NULL' if any('unlogged_repeats') }})
+{%- endset %}
 SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.position_count,
     {{ each('f.position#, f.wall#') }},
     least(f.hlc, f.wall) AS sent_at, c.client,
     c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
     f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled, f.is_backlog,
     f.n <= {{ lookup('f.slot', cuts, NEVER) }} AS is_within_cut,
-    {{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AND NOT f.is_backlog
-        {{ 'OR r.id IS NOT NULL' if any('unlogged_repeats') }} AS repeats_settled,
+    {{ has_old_number }} AS has_old_number, {{ has_old_number }} AND f.kind <> {{ Kind.REFUSED }} AS repeats_settled,
     CASE WHEN f.kind >= {{ Kind.ONLINE }} THEN f.taken_epoch
         ELSE {{ place('f.taken_epoch', 'f.taken_cursor') }} END AS place,
     CASE

@@ -54,7 +54,7 @@ FROM (
         common
     WHERE h.is_repair
         AND {{ each('h.delivered# < greatest(common.delivered# + 1, ' ~ lookup('#', settled, 0) ~ ')', ' AND ') }}) r
-ANTI JOIN {{ ref('entries') }} x ON x.client = r.client AND x.is_sent AND NOT x.repeats_settled
+ANTI JOIN {{ ref('entries') }} x ON x.client = r.client AND x.is_sent AND NOT x.has_old_number
     AND x.number <= r.number AND x.n >= {{ lookup('x.slot', settled, 0) }}
 WHERE r.number > 0
 {% endif %}
