@@ -32,7 +32,10 @@ def false_alarms(audits: Audits) -> Iterator[Objection]:
 
 
 def missed_fault(audits: Audits) -> Iterator[Objection]:
-    """Require the fault by the night that has its proof, or by the next one if that comes just before midnight."""
+    """Require the fault by the night that has its proof, or by the next one if that comes just before midnight.
+
+    If the start of the harmed session is in a missing segment, the night of that segment may call the host undecided.
+    """
     truth, harm = audits.truth, audits.truth.harm
     if harm is None:
         return
@@ -40,10 +43,12 @@ def missed_fault(audits: Audits) -> Iterator[Objection]:
     proof = count or truth.acknowledgement(harm.client, harm.place)
     due = audits.nights_around(proof.wall)
     until_then = [night for night in audits.nights if night.day <= due[-1].day]
-    for results, deciding in ((until_then, due), ([audits.whole], [audits.whole])):
+    session = truth.sessions.get((harm.client, harm.place[0]))
+    lacking = [audits.night_of(session.wall)] if session and session.file.is_missing else []
+    for results, deciding in ((until_then, lacking + due), ([audits.whole], [audits.whole])):
         is_named = any((harm.client[0], truth.message(harm.entry)) in _violations(audits, each) for each in results)
         if not is_named and not any(_holds_harm(row, truth) for each in results for row in each.findings):
-            excuse = _doubt(truth, harm.client[0], deciding) or truth.why_not_owed(harm) or _unproved(truth, results)
+            excuse = _doubt(truth, harm.client[0], deciding) or truth.why_not_owed(harm)
             yield Objection("missed fault", deciding[-1].day, harm.client[0], str(harm), excuse)
 
 
@@ -75,16 +80,6 @@ def _doubt(truth: Truth, host: int, results: list[Result]) -> str | None:
     """Return an excuse if one of the runs calls the host undecided, for another cause than the planted fault."""
     rows = ((row, each) for each in results for row in each.of_severity(UNDECIDED) if row["number"] == host)
     return "the host is undecided" if {cause_of(*pair, truth) for pair in rows} - {None, PLANTED} else None
-
-
-def _unproved(truth: Truth, results: list[Result]) -> str | None:
-    """Return an excuse if the start of the harmed session is missing, and a run has named the message as unverified."""
-    harm = truth.harm
-    session = truth.sessions.get((harm.client, harm.place[0]))
-    rows = (row for each in results for row in each.findings if row["kind"] == "unverified")
-    named = {(row["number"], truth.message((row["slot"], row["n"]))) for row in rows}
-    is_unproved = session and session.file.is_missing and (harm.client[0], truth.message(harm.entry)) in named
-    return "the night of the missing segment has named the message" if is_unproved else None
 
 
 def _violations(audits: Audits, result: Result) -> dict[tuple[int, Entry], Finding]:
