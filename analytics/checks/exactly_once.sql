@@ -166,7 +166,8 @@ WHERE l.client <> l.ancestor AND d.acked
 -- table undelivered if any('mismatched_messages', 'is_required AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks a
 -- message that the stations' logs do not show as delivered, although the client's journal has it or never records its
--- kind, as with a refusal. A vector covers a resent message if it covers any of its entries.
+-- kind, as with a refusal. It `is_claimed` if the client is past it by the stations' logs alone. A vector covers a
+-- resent message if it covers any of its entries.
 --
 -- `outcome` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed in a move around
@@ -197,6 +198,7 @@ WITH unacknowledged AS (
 covered AS (
     SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
+        coalesce(bool_or(x.n <= p.claimed), false) AS is_claimed,
         min(if(x.n <= p.notice_base, p.notice_epoch, NULL)) < coalesce(
             min(if(x.n <= p.kept AND NOT u.by_journal {{ 'AND q.client IS NULL' if any('spools') }},
                 p.notice_epoch, NULL)), {{ NEVER }}) AS is_notified,
@@ -215,7 +217,7 @@ covered AS (
     {% endif %}
     GROUP BY u.client, u.message, u.by_journal, l.is_active
     HAVING bool_and(x.n > {{ pick('l.start', 'x.slot') }}))
-SELECT c.client, c.message, c.by_journal, c.hlc, c.wall,
+SELECT c.client, c.message, c.by_journal, c.is_claimed, c.hlc, c.wall,
     CASE
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'inactive')

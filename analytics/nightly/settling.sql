@@ -78,11 +78,11 @@ WHERE i.turn = i.turns
 GROUP BY i.client
 HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NOT bool_or(m.what = {{ LEFT }})
 
--- table next_backlog if any('undelivered', "outcome = 'pending'") or any('expiring_clients') or (gap_ends and any('deciding_sessions'))
+-- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or (gap_ends and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
--- station may yet deliver it. It also includes a message that only the client's journal has so far. It omits one that
--- `claim_not_given` has reported as lost, because no station keeps that.
+-- station may yet deliver it. It also includes a message that only the client's journal has delivered or skipped so
+-- far. It omits one that `claim_not_given` has reported as lost, because no station keeps that.
 --
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
 -- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
@@ -94,7 +94,7 @@ WITH awaited AS (
         WHERE reported AND log IS NULL AND NOT (is_before_journal OR is_after_journal OR is_in_hole OR is_withheld))
         given_up USING (client, message)
     {% endif %}
-    WHERE outcome = 'pending'
+    WHERE outcome = 'pending' OR (outcome = 'missing' AND NOT is_claimed)
     {% if any('expiring_clients') %}
     UNION
     SELECT client, message FROM {{ ref('undelivered') }} SEMI JOIN {{ ref('expiring_clients') }} USING (client)
