@@ -25,7 +25,7 @@ WHERE turn = 1
 -- `reported` is the highest position that the host has acknowledged. `given` is the highest that it is known to have
 -- received, which is higher if one of its sends says so. A session is `seen` if an acknowledgement or a send refers to
 -- it. Otherwise its WELCOME never reached the host, and its base proves nothing. `last_wall` is the time of its start
--- or of its last `ack` event.
+-- or of its last `ack` event. It `follows_settled` if an earlier night has dropped its predecessor, if it had any.
 WITH progress AS (
     SELECT client, epoch, max(acked) AS acked, max(taken) AS taken, max(wall) AS wall
     FROM (
@@ -37,12 +37,13 @@ WITH progress AS (
     GROUP BY client, epoch)
 SELECT (s.client * {{ EPOCH_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station AS session,
     s.client, s.host, s.epoch, s.station, s.opening, s.previous_epoch, s.cursor, s.gap <> 0 AS gap, s.base, s.spool,
-    s.wall, s.seg, s.off,
+    s.wall, s.seg, s.off, s.follows_settled,
     greatest(s.opening, p.acked) AS reported, greatest(s.opening, p.acked, p.taken) AS given,
     p.epoch IS NOT NULL AS seen, greatest(s.wall, p.wall) AS last_wall
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, station ORDER BY wall, previous_epoch DESC, seg, off)
-        AS turn
+            AS turn,
+        bool_or(seg = 0 AND previous_epoch = 0) OVER (PARTITION BY client, epoch, station) AS follows_settled
     FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)) s
 LEFT JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 WHERE s.turn = 1

@@ -190,7 +190,7 @@ linked AS (
         min(if(seen AND covers_unsettled, session, NULL)) OVER later AS next_unsettled
     FROM marked
     WINDOW later AS (PARTITION BY client ORDER BY session DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
-SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen
+SELECT session, client, epoch, station, opening, previous_epoch, cursor, gap, base, spool, wall, seen, follows_settled
 FROM (
     SELECT *,
         min(if((has_unsettled OR (covers_unsettled AND seen AND wall >= {{ until - session_retention }}))
@@ -214,13 +214,16 @@ WHERE c.incarnation <> 0
 
 -- query carried_session
 -- One row for each session that is carried, as a `session` event. If its predecessor is dropped, the reference to that
--- is cleared, so that the next night does not take the predecessor for missing evidence.
-SELECT s.station, s.wall, s.client, s.epoch, s.opening, if(d.epoch IS NULL, s.previous_epoch, 0) AS previous_epoch,
-    if(d.epoch IS NULL, s.cursor, 0) AS cursor,
-    if(s.gap, 1, 0) AS gap, s.base, s.spool
-FROM {{ ref('kept_sessions') }} s
-LEFT JOIN {{ ref('dropped_sessions') }} d ON d.client = s.client AND d.epoch = s.previous_epoch
-ORDER BY s.session
+-- is cleared, so that the next night does not take the predecessor for missing evidence. It stays cleared if the
+-- session's own event is read again.
+SELECT station, wall, client, epoch, opening, if(is_cleared, 0, previous_epoch) AS previous_epoch,
+    if(is_cleared, 0, cursor) AS cursor, if(gap, 1, 0) AS gap, base, spool
+FROM (
+    SELECT s.*, d.epoch IS NOT NULL
+        OR (s.follows_settled AND s.previous_epoch < min(s.epoch) OVER (PARTITION BY s.client)) AS is_cleared
+    FROM {{ ref('kept_sessions') }} s
+    LEFT JOIN {{ ref('dropped_sessions') }} d ON d.client = s.client AND d.epoch = s.previous_epoch)
+ORDER BY session
 
 -- query carried_resumed if any('resumptions')
 -- One row for each carried session that began with a resume token, as a `resumed` event.
