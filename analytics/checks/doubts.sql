@@ -146,10 +146,13 @@ explained AS (
     WHERE c.is_passed AND NOT c.is_unconditional
         AND (v.client IS NOT NULL OR (NOT g.affects_day AND g.gap_end <= {{ since }}))
     UNION ALL
-    -- A station that joins may log entries that were in no log on the day of their delivery.
+    -- A station that joins may log entries that were in no log on the day of their delivery. That is no excuse if the
+    -- session that had to deliver one is known, and its station has logged the position.
     SELECT c.client, c.message, g.doubt, g.affects_day, c.outcome, false
     FROM placed c JOIN {{ ref('log_gaps') }} g
         ON g.station = c.slot AND c.sent_at <= g.gap_end AND c.wall > g.horizon
+    ANTI JOIN due d ON d.client = c.client AND d.message = c.message AND d.session >= d.last_seen
+        AND {{ pick('d.position', 'd.station') }} IS NOT NULL
     WHERE c.is_passed AND {{ pick('c.position', 'c.slot') }} IS NULL)
 SELECT client, message, doubt, affects_day
 FROM (

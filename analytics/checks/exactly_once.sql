@@ -90,6 +90,20 @@ FROM (
     WINDOW same AS (PARTITION BY d.client, d.message ORDER BY d.place, d.wall, d.station))
 WHERE turn = 2
 
+-- check duplicate if any('token_bases', 'base < given')
+-- says host {host} received {message} again at {place:place} ({station:source}), although its resume token covered it
+-- Finds a repeat whose first delivery was not acknowledged in its own session. The agent had not restarted, so its
+-- application got the message twice.
+-- Example: bob receives m at station 1, and fails over before he acknowledges it. His token covers m, but the base at
+-- station 2 does not.
+SELECT c.client, c.id AS message, c.station, c.place, c.wall
+FROM {{ ref('claims') }} c
+JOIN {{ ref('token_bases') }} t ON t.client = c.client AND t.slot = {{ slot_of('c.id') }} AND t.previous_epoch <> 0
+    AND t.session = (c.client * {{ EPOCH_LIMIT }} + c.epoch) * {{ SLOT_LIMIT }} + c.station
+ANTI JOIN {{ ref('mismatched_messages') }} m
+    ON m.client = c.client AND m.message = c.message AND greatest(m.acks, m.claimed) > 1
+WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n_of('c.id') }} <= t.given
+
 -- table host_progress
 -- One row for each client, origin (`slot`) and session that notified the client of a gap, with that session's
 -- `notice_epoch` and `notice_base`. One more row, in which these are null and 0, stands for all its other sessions.
