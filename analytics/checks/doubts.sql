@@ -37,11 +37,12 @@ FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.hor
 
 -- table sessions_crossing_gaps if any('doubts')
 -- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's
--- order. The host's next HELLO counts as an acknowledgement. If the earlier ones are in that gap, a restatement may
--- show how far the session had come. `base` is then the restated one, and otherwise the session's own.
+-- order. If its earlier acknowledgements are in that gap, a restatement may show how far it had come. `base` is then
+-- the restated one, and otherwise the session's own. The host's next HELLO counts as an acknowledgement, unless it may
+-- only repeat one that is in the gap.
 WITH progress AS (
     SELECT client, epoch, max(if(wall < {{ unaudited_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
-        min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
+        max(if(is_hello, 0, cursor)) AS high_before_hello, min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
     FROM {{ ref('acks') }} GROUP BY client, epoch),
 restated AS (
     SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
@@ -51,14 +52,16 @@ restated AS (
     WHERE r.cursor < p.first_of_day OR r.wall < {{ unaudited_from }}
     GROUP BY p.client, p.epoch, r.station),
 last_hidden AS (
-    SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position
+    SELECT station, max(if(next_position = 0, {{ NEVER }}, next_position - 1)) AS position,
+        max(gap_end) AS gap_end
     FROM {{ ref('log_gaps') }} GROUP BY station)
 SELECT s.session, s.client, coalesce(r.base, s.base) AS base
 FROM {{ ref('logged_sessions') }} s
 JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 LEFT JOIN restated r ON r.client = s.client AND r.epoch = s.epoch AND r.station = s.station
 LEFT JOIN last_hidden g ON g.station = s.station
-WHERE greatest(p.low, r.low) < least(p.high, coalesce(g.position, 1)) AND NOT {{ among('s.station', lost) }}
+WHERE greatest(p.low, r.low) < coalesce(g.position, 1) AND NOT {{ among('s.station', lost) }}
+    AND greatest(p.low, r.low) < if(r.low IS NULL AND s.wall <= g.gap_end, p.high_before_hello, p.high)
 
 -- view last_reports
 -- One row for each session whose final position the host itself reported when it began the next one, at the time

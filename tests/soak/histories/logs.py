@@ -74,12 +74,17 @@ def station_rows(run: Days, calendar: Calendar) -> dict[int, list[audit_events.R
 
 
 def station_files(seed: int, run: Days, calendar: Calendar) -> list[File]:
-    """Return the stations' segments. The last ones of lost stations often never arrive, and sometimes another."""
+    """Return the stations' segments. The last ones of lost stations often never arrive, and sometimes another.
+
+    The log of a group's only station keeps its end, because a shorter one would just be that of a shorter history.
+    """
     files = list(_written(run, calendar, station_rows(run, calendar)))
     rng = stream(seed, "missing segments")
     lacks_ends, lacks_another, number = rng.random() < 0.6, rng.random() < 0.15, rng.randint(1, 6)
     another = rng.randint(1, run.options.stations), number
     last = {file.station: file.header["seq"] for file in files if file.rows}
+    if len(last) == 1 and another[1] >= max(last.values()):
+        lacks_another = False
     for file in files:
         is_end = file.station in run.group.lost and file.header["seq"] >= last[file.station]
         file.is_missing = (lacks_ends and is_end) or (lacks_another and (file.station, file.header["seq"]) == another)
