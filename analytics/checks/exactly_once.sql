@@ -369,6 +369,18 @@ FROM (
     FROM {{ ref('bases') }})
 WHERE base < marked
 
+-- check base_too_low if floor and any('lowered_bases') and any('differing_stretches', 'sent > owed')
+-- says session {place} of host {host} at station {station} begins before {message}, which the host had passed on an earlier day, and has more messages than it owed
+-- Finds a repeat of settled messages whose acknowledgement no night has carried, so only the bases and a count show it.
+-- Example: bob expires on Monday, and reports on Tuesday that he has m. On Wednesday, a session sends m again.
+SELECT b.client, min(d.station) AS station, b.epoch AS place, min(d.wall) AS wall,
+    {{ id('b.slot', 'b.marked') }} AS message
+FROM {{ ref('lowered_bases') }} b
+JOIN {{ ref('mismatched_counts') }} d ON d.client = b.client AND d.epoch = b.epoch AND d.sent > d.owed
+ANTI JOIN {{ ref('settled_repeats') }} r ON r.client = b.client AND r.epoch = b.epoch
+WHERE b.marked < {{ lookup('b.slot', floor, 0) }} AND NOT {{ among('b.slot', cuts) }}
+GROUP BY b.client, b.epoch, b.slot, b.marked
+
 -- check base_unearned if any('lowered_bases')
 -- says session {marking_epoch} of host {host} at station {station} marks {message} as delivered, but it was delivered in session {epoch}
 -- Finds a session whose base marked a message as delivered that the host received only in a later session.
