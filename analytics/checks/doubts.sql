@@ -87,7 +87,7 @@ JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.messa
 JOIN {{ ref('subscription_ranges') }} v
     ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
 WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.station') }} IS NULL
-    AND {{ in_gap('v.station', 'm.first_wall') }} AND NOT {{ among('v.station', lost) }}
+    AND {{ in_gap('v.station', 'least(m.first_wall, m.hlc)') }} AND NOT {{ among('v.station', lost) }}
 
 -- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_topic_messages'))
 -- One row for each client and each message that no log shows as delivered, but that the client may have received in a
