@@ -42,7 +42,8 @@ FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.hor
 -- only repeat one that is in the gap.
 WITH progress AS (
     SELECT client, epoch, max(if(wall < {{ unaudited_from }}, greatest(cursor, 0), 0)) AS low, max(cursor) AS high,
-        max(if(is_hello, 0, cursor)) AS high_before_hello, min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
+        max(if(is_hello, 0, cursor)) AS high_before_hello,
+        min(if(wall >= {{ unaudited_from }}, cursor, NULL)) AS first_of_day
     FROM {{ ref('acks') }} GROUP BY client, epoch),
 restated AS (
     SELECT p.client, p.epoch, r.station, max(r.cursor) AS low, max_by(r.base, shiftleft(r.seg, 31) + r.off) AS base
