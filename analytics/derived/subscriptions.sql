@@ -13,9 +13,9 @@
 -- precedes all of that incarnation's own changes. A change that every station suppressed is left out, because it
 -- repeats one that an earlier night has settled.
 --
--- A SUB that no log has precedes all the logged changes. If a station ordered a change during a gap in its log, the
--- position is unknown. A SUB then counts from the restatement on and any other change from the start, so that no
--- delivery is assumed that may not have happened.
+-- A SUB from before the logs precedes all the logged changes. If a station ordered a change during a gap in its log,
+-- the position is unknown. A SUB then counts from the restatement on and any other change from the start, so that no
+-- delivery is assumed that may not have happened. That holds also if only the restatement shows the SUB.
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
@@ -36,7 +36,13 @@ WITH sources AS (
     UNION ALL
     SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}),
         coalesce(x.number, {{ 'u.number, ' if repairs }}0), true,
-        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL, NULL') }}
+        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL') }}
+        {% for slot in slots %}
+        , coalesce(CAST(NULL AS BIGINT)
+            {% for r in repairs if r.station == slot %}
+            , if(u.n > t.lowest AND u.n <= {{ lookup('u.slot', r.ordered, 0) }}, {{ r.first_position }}, NULL)
+            {% endfor %})
+        {% endfor %}
     FROM {{ ref('subscribed_events') }} s
     JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
     LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
@@ -44,6 +50,7 @@ WITH sources AS (
     {% if repairs %}
     LEFT JOIN {{ ref('unlogged_subs') }} u
         ON u.host = s.host AND u.incarnation = s.incarnation AND u.slot = s.slot AND u.n = s.n
+    LEFT JOIN {{ ref('streams') }} t ON t.slot = u.slot
     {% endif %})
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
