@@ -126,7 +126,6 @@ WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 -- beginning. `is_in_hole`: a killed agent may have lost the record. `is_withheld`: the agent need not have passed the
 -- message on, its body was lost, or the journal may end before it. A journal may end before a message that the
 -- application still holds, and at midnight if the host's clock is ahead.
-{% set has_lost_bodies = lost and any('body_lost_events') %}
 WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) AS epoch FROM {{ ref('journal_rows') }}
     GROUP BY client, message)
 SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
@@ -136,7 +135,7 @@ SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_befor
         (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))
         OR x.kind = {{ Kind.REFUSED }} OR r.client IS NOT NULL
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
-        OR u.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if has_lost_bodies }}
+        OR u.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }}
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM {{ ref('claims') }} c
 JOIN {{ ref('journals') }} j ON j.client = c.client
@@ -152,7 +151,7 @@ LEFT JOIN (
     WHERE {{ 'g.n > ' ~ lookup('g.slot', cuts, NEVER) if lost else 'false' }}) r
     ON r.client = c.client AND r.sender = x.client AND r.number = x.number AND x.is_sent
 LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('reused_ids') }}) u ON u.client = c.client AND u.id = c.id
-{% if has_lost_bodies %}
+{% if any('body_lost_events') %}
 LEFT JOIN {{ ref('lost_bodies') }} b ON b.station = c.station AND b.id = c.id AND b.client = c.client
 {% endif %}
 {% if any('withheld') %}

@@ -36,18 +36,18 @@ SELECT DISTINCT e.station, x.id, g.client
 FROM {{ ref('body_lost_events') }} e
 JOIN {{ ref('known_entries') }} x ON x.id = {{ id('e.slot', 'e.n') }} AND x.scope = {{ TO_HOST }}
 JOIN {{ ref('logged_sessions') }} g ON g.host = x.target AND g.gap AND g.seen AND g.wall >= x.wall - {{ margin }}
-WHERE {{ among('e.slot', cuts) }}
+WHERE {{ among('e.slot', cuts) if lost else 'false' }}
 
 -- table differing_claims
 -- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
 -- message: it is contested, it is in `lost_bodies`, or the host's earlier device has acknowledged it. That
 -- acknowledgement may reach the station after it has logged the new device's base.
-{% set has_lost_bodies = lost and any('body_lost_events') %}
-SELECT c.*, a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if has_lost_bodies }} AS is_omissible
+SELECT c.*,
+    a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
-{% if has_lost_bodies %}
+{% if any('body_lost_events') %}
 LEFT JOIN {{ ref('lost_bodies') }} b ON b.station = c.station AND b.id = c.id AND b.client = c.client
 {% endif %}
 LEFT JOIN (

@@ -28,8 +28,9 @@ from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.summary import summary
 from roamcast.analytics.warehouse.partitions import Columns, define_labels
 from tests.integration.analytics.histories import DAYS, eventful
-from tests.unit.analytics.audit_world import C, story
+from tests.unit.analytics.audit_world import A, C, story
 from tests.unit.analytics.auditing import run_night, run_whole
+from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.reports import about
 
 
@@ -106,6 +107,19 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
     world.replicate()
     night = run_whole(world.segments(), Options(before=LogContext(ended=frozenset({3}))), engine=Mirrored(spark))
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
+
+
+def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(spark: SparkEngine) -> None:
+    world = CountingWorld()
+    messages = three_messages(world)
+    world.log(1, "retired", 2)
+    world.log(1, "lossy", 2)
+    world.log(1, "closed", 2, 0, world.vector[1][2])
+    world.log(1, "body_lost", *messages[2])
+    world.attach(A, 1, gap=True)
+    world.ack(A, lambda entries: entries[1:2])
+    night = run_whole(world.days(1), engine=Mirrored(spark))
+    assert [group["kind"] for group in summary(night, about())["findings"]] == ["not_sent", "discontinuity"]
 
 
 def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:

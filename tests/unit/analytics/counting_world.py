@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, entry_hash
+from tests.unit.analytics.audit_world import A, B
 from tests.unit.analytics.restating_world import RestatingWorld
 
 
@@ -14,3 +15,10 @@ class CountingWorld(RestatingWorld):
         entries = sent([tuple(values[1:4]) for _, _, values in self.journal[host][known:]])
         digest = sum(entry_hash(*entry) for entry in entries) % DIGEST_MODULUS
         self.logs[self.at[host]][-1][2] += [self.acked[host] - before, len(entries), digest]
+
+
+def three_messages(world):
+    """Ann is owed a broadcast, a topic message and a direct message."""
+    sent = [*world.traffic(), world.send(B, to=A)]
+    world.replicate()
+    return sent

@@ -10,11 +10,10 @@ from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.analytics.audit_world import A, C, of_severity
 from tests.unit.analytics.auditing import audit
-from tests.unit.analytics.counting_world import CountingWorld
+from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
 from tests.unit.analytics.night_series import nights
 from tests.unit.analytics.reports import about
-from tests.unit.analytics.test_sent import three_messages
 from tests.unit.middleware.failover.operations import lose
 
 HEIR, LOST = 1, 0

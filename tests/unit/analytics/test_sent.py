@@ -10,7 +10,7 @@ from roamcast.middleware.model.delivery_log import NO_COUNT, place
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C
 from tests.unit.analytics.auditing import audit
-from tests.unit.analytics.counting_world import CountingWorld
+from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.night_series import delivered, found, nights
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.restating_world import RestatingWorld
@@ -19,13 +19,6 @@ from tests.unit.analytics.topic_world import TOPIC, reinstall
 
 def inferred(report):
     return {row["reason"]: row["count"] for row in report.workspace.fetch("inferred_counts")}
-
-
-def three_messages(world):
-    """Ann is owed a broadcast, a topic message and a direct message."""
-    sent = [*world.traffic(), world.send(B, to=A)]
-    world.replicate()
-    return sent
 
 
 def swapped(entries):
