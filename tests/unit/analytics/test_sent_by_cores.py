@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.model.delivery_log import BODY_LOST
+from roamcast.middleware.model.delivery_log import BODY_LOST, ORDER
 from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Body
 from tests.unit.analytics.logged_group import LoggedGroup
@@ -224,7 +225,9 @@ def test_a_direct_message_whose_body_is_lost_is_not_owed() -> None:
     w.send("after", "b")
     net.run(30 * SECOND)
     assert [text for text in b.got if text != "Discontinuity"] == ["after"]
-    assert [values for _, event, values in net.logs[2] if event == BODY_LOST]
+    first_mail = next(values[1:3] for _, event, values in net.logs[1] if event == ORDER and values[3] == Kind.MAIL)
+    logged = [(slot, values) for slot, log in net.logs.items() for _, event, values in log if event == BODY_LOST]
+    assert logged == [(2, first_mail)]
     assert [set(kinds) - {"discontinuity"} for kinds in findings(net)] == [set()]
 
 
