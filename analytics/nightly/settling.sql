@@ -85,7 +85,8 @@ HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NO
 -- far. It omits one that `claim_not_given` has reported as lost, because no station keeps that.
 --
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
--- UNSUB precedes m at his station and follows it at another. If he moves there first, he must receive m.
+-- UNSUB precedes m at his station, while another station has ordered it after m, or has yet to order it. If he moves
+-- there first, he must receive m.
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }}
     {% if any('journals') %}
@@ -111,7 +112,7 @@ WITH awaited AS (
     ANTI JOIN {{ ref('subscribed_messages') }} s ON s.client = u.client AND s.message = m.message
     ANTI JOIN {{ ref('host_progress') }} h
         ON h.client = u.client AND h.slot = {{ slot_of('m.message') }} AND h.passed >= {{ n_of('m.message') }}
-    WHERE u.outcome = 'pending' AND ({{ each('m.position# < c.position#', ' OR ') }})
+    WHERE u.outcome = 'pending' AND ({{ each('m.position# < coalesce(c.position#, ' ~ NEVER ~ ')', ' OR ') }})
         AND ({{ each('m.position# > c.position#', ' OR ') }})
     {% endif %}
     {% if gap_ends and any('deciding_sessions') %}
