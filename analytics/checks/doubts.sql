@@ -13,19 +13,17 @@ FROM {{ ref('doubts') }} WHERE client IS NULL
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
 -- station is still running, that session may have gone on after the gap, until the next restatement. No session
--- precedes its host's ENROL entry. A predecessor is settled, and not hidden, if the carried sessions begin after it.
+-- precedes its host's ENROL entry.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, coalesce(max(p.wall), min(e.sent_at)) AS last_known
     FROM {{ ref('logged_sessions') }} s
     SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
-    ANTI JOIN (
-        SELECT client, epoch FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
-        WHERE seg = 0 AND previous_epoch = 0) k ON k.client = s.client AND k.epoch >= s.epoch AND s.previous_epoch <> 0
     LEFT JOIN {{ ref('logged_sessions') }} p
         ON p.host = s.host AND p.seen AND if(p.client = s.client, p.epoch < s.epoch, p.wall < s.wall)
     LEFT JOIN (
         SELECT c.host, x.sent_at FROM {{ ref('entries') }} x JOIN {{ ref('clients') }} c ON c.client = x.client
         WHERE x.kind = {{ Kind.ENROL }}) e ON e.host = s.host
+    WHERE s.previous_epoch = 0 OR NOT s.follows_settled
     GROUP BY s.session, s.client, s.epoch, s.previous_epoch, s.wall)
 SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
     CASE
@@ -88,7 +86,7 @@ JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.messa
 JOIN {{ ref('subscription_ranges') }} v
     ON v.session = p.session AND v.topic = m.via AND v.depth = 0 AND v.allowed > v.low
 WHERE m.scope = {{ TO_TOPIC }} AND m.is_within_cut AND {{ pick('m.position', 'v.station') }} IS NULL
-    AND {{ in_gap('v.station', 'least(m.first_wall, m.hlc)') }} AND NOT {{ among('v.station', lost) }}
+    AND {{ in_gap('v.station', 'm.sent_at') }} AND NOT {{ among('v.station', lost) }}
 
 -- table doubtful_messages if any('doubts') and (any('undelivered') or any('unplaced_topic_messages'))
 -- One row for each client and each message that no log shows as delivered, but that the client may have received in a

@@ -98,8 +98,8 @@ WHERE turn = 2
 -- station 2 does not.
 SELECT c.client, c.id AS message, c.station, c.place, c.wall
 FROM {{ ref('claims') }} c
-JOIN {{ ref('token_bases') }} t ON t.client = c.client AND t.slot = {{ slot_of('c.id') }} AND t.previous_epoch <> 0
-    AND t.session = (c.client * {{ EPOCH_LIMIT }} + c.epoch) * {{ SLOT_LIMIT }} + c.station
+JOIN {{ ref('token_bases') }} t ON t.client = c.client AND t.epoch = c.epoch AND t.station = c.station
+    AND t.slot = {{ slot_of('c.id') }} AND t.previous_epoch <> 0
 ANTI JOIN {{ ref('mismatched_messages') }} m
     ON m.client = c.client AND m.message = c.message AND greatest(m.acks, m.claimed) > 1
 WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n_of('c.id') }} <= t.given

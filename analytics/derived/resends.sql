@@ -48,11 +48,12 @@ FROM sent c JOIN resent r USING (host, incarnation, number)
 -- view messages
 -- One row for each message that is unsettled or carried in a backlog, with its first position at each station. The
 -- entries of a resent message are merged into one row, and repetitions of a settled message are left out.
+-- `first_wall` is the earliest time at which a log has it, and `sent_at` the earliest by any clock.
 {% if any('aliases') %}
 SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, min(client) AS client,
     min(number) AS number, min(place) AS place, min(addressee) AS addressee, min(copies) AS copies, min(hlc) AS hlc,
     min(wall) AS wall, least({{ each('min(wall#)') }}, {{ NEVER }}) AS first_wall,
-    {{ each('min(position#) AS position#') }},
+    least({{ each('min(wall#)') }}, min(sent_at)) AS sent_at, {{ each('min(position#) AS position#') }},
     bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested,
     bool_or(is_backlog) AS is_backlog
 FROM {{ ref('known_entries') }}
@@ -60,8 +61,8 @@ WHERE NOT repeats_settled
 GROUP BY message
 {% else %}
 SELECT message, scope, target, kind, client, number, place, addressee, copies, hlc, wall,
-    least({{ each('wall#') }}, {{ NEVER }}) AS first_wall, {{ each('position#') }}, is_within_cut, is_contested,
-    is_backlog
+    least({{ each('wall#') }}, {{ NEVER }}) AS first_wall, least({{ each('wall#') }}, sent_at) AS sent_at,
+    {{ each('position#') }}, is_within_cut, is_contested, is_backlog
 FROM {{ ref('known_entries') }}
 WHERE NOT repeats_settled
 {% endif %}

@@ -25,7 +25,10 @@ WHERE turn = 1
 -- `reported` is the highest position that the host has acknowledged. `given` is the highest that it is known to have
 -- received, which is higher if one of its sends says so. A session is `seen` if an acknowledgement or a send refers to
 -- it. Otherwise its WELCOME never reached the host, and its base proves nothing. `last_wall` is the time of its start
--- or of its last `ack` event. It `follows_settled` if an earlier night has dropped its predecessor, if it had any.
+-- or of its last `ack` event.
+--
+-- A session `follows_settled` if an earlier night has checked all that precedes it, so that its predecessor need not be
+-- in the logs. That holds for a carried session without a predecessor, and for the earlier ones that are read again.
 WITH progress AS (
     SELECT client, epoch, max(acked) AS acked, max(taken) AS taken, max(wall) AS wall
     FROM (
@@ -43,7 +46,7 @@ SELECT (s.client * {{ EPOCH_LIMIT }} + s.epoch) * {{ SLOT_LIMIT }} + s.station A
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, station ORDER BY wall, previous_epoch DESC, seg, off)
             AS turn,
-        bool_or(seg = 0 AND previous_epoch = 0) OVER (PARTITION BY client, epoch, station) AS follows_settled
+        epoch <= max(if(seg = 0 AND previous_epoch = 0, epoch, 0)) OVER (PARTITION BY client) AS follows_settled
     FROM {{ ref('session_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)) s
 LEFT JOIN progress p ON p.client = s.client AND p.epoch = s.epoch
 WHERE s.turn = 1
@@ -75,7 +78,7 @@ WHERE given IS NULL AND wall >= {{ since }}
 -- what the application has `received`, whether or not it has `acked` it. An agent that restarts goes back to its last
 -- acknowledgement, so a later base can be lower. `kept` is the part of the base that no later base goes back on.
 WITH tokens AS (
-    SELECT s.session, s.client, s.previous_epoch, s.seen, s.gap, s.wall, k.slot,
+    SELECT s.session, s.client, s.epoch, s.station, s.previous_epoch, s.seen, s.gap, s.wall, k.slot,
         {{ item('s.base', 'k.slot') }} AS base, {{ item('r.acked', 'k.slot') }} AS acked,
         {{ item('if(s.gap, r.acked, s.base)', 'k.slot') }} AS received,
         {{ item('coalesce(r.given, s.base)', 'k.slot') }} AS given

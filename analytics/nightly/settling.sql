@@ -124,7 +124,7 @@ WITH awaited AS (
         GROUP BY client) s ON s.session = p.session
     SEMI JOIN {{ ref('client_starts') }} l ON l.client = p.client AND l.is_active
     JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut AND m.scope = {{ TO_TOPIC }}
-    WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'least(m.first_wall, m.hlc)') }}
+    WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'm.sent_at') }}
     {% endif %})
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled

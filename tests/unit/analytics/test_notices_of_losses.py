@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.report import plain
+from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.analytics.audit_world import A, C, of_severity
@@ -95,6 +96,8 @@ def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_
     net.run(20 * SECOND)
     assert a.got[:4] == ["m1", "m2", "m3", "Discontinuity"]
     (night,) = nights(daily_segments(net.logs, []), [0])
-    output = plain.text(summary(night, about()))
+    result = summary(night, about())
+    output = plain.text(result)
     assert "a station was lost; 3 messages without a logged delivery" in output
     assert "Notified of a gap (discontinuity, 2)" in output
+    assert ">2 at 2 hosts · <code>discontinuity</code>" in page(result)
