@@ -2,11 +2,12 @@
 --
 -- A settled entry is carried only for the clients that awaited it then. An event with `seg = 0` is a carried one.
 
--- view running_origins
--- One row for each station that has not ended, with the last of its entries that an earlier night has settled. Stations
--- that have ended are left out, because a base need not mention them.
-SELECT slot, {{ lookup('slot', floor, 1) }} - 1 AS last_settled
-FROM {{ all_slots('k') }} WHERE NOT {{ among('slot', cuts) }}
+-- view settled_origins
+-- One row for each station, with the last of its entries that an earlier night has settled. A base need not mention a
+-- station that `has_ended`, so only a base above 0 says how far a client has come in that station's entries.
+SELECT slot, least({{ lookup('slot', floor, 1) }} - 1, {{ lookup('slot', cuts, NEVER) }}) AS last_settled,
+    {{ among('slot', cuts) }} AS has_ended
+FROM {{ all_slots('k') }}
 
 -- view clients_after_expiry
 -- One row for each host whose backlog an earlier night dropped after an expiry or a departure, and which then went on
@@ -57,8 +58,8 @@ SELECT l.client, min(k.slot) AS station
 FROM {{ ref('client_starts') }} l
 ANTI JOIN known h ON h.host = l.host
 LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
-JOIN {{ ref('running_origins') }} k
-    ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
+JOIN {{ ref('settled_origins') }} k
+    ON NOT k.has_ended AND greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
 GROUP BY l.client
 
 -- table uncarried_clients if floor or any('doubts')
@@ -104,7 +105,9 @@ advances AS (
     GROUP BY s.affected_client
     UNION ALL
     SELECT s.affected_client, s.wall, true, s.gap
-    FROM attended s ANTI JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
+    FROM attended s
+    ANTI JOIN {{ ref('settled_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled
+        AND (NOT k.has_ended OR {{ item('s.base', 'k.slot') }} > 0)),
 progress AS (
     SELECT affected_client, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
         min(if(wall >= {{ unaudited_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
@@ -119,6 +122,7 @@ LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('client_star
 UNION ALL
 SELECT s.client, NULL, min(k.slot), true, 0
 FROM {{ ref('sessions_crossing_gaps') }} s
-JOIN {{ ref('running_origins') }} k ON {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+JOIN {{ ref('settled_origins') }} k
+    ON NOT k.has_ended AND {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
 GROUP BY s.client
 {% endif %}
