@@ -99,7 +99,7 @@ WHERE turn = 2
 SELECT c.client, c.id AS message, c.station, c.place, c.wall
 FROM {{ ref('claims') }} c
 JOIN {{ ref('token_bases') }} t ON t.client = c.client AND t.epoch = c.epoch AND t.station = c.station
-    AND t.slot = {{ slot_of('c.id') }} AND t.previous_epoch <> 0
+    AND t.slot = {{ slot_of('c.id') }} AND t.continues
 ANTI JOIN {{ ref('mismatched_messages') }} m
     ON m.client = c.client AND m.message = c.message AND greatest(m.acks, m.claimed) > 1
 WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n_of('c.id') }} <= t.given
@@ -187,7 +187,7 @@ WHERE l.client <> l.ancestor AND d.acked
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed in a move around
 --   midnight, because the delivery may be in tomorrow's log. The move does not excuse what the client had passed
 --   before, such as a message that bob's session skipped at noon, unless it was in a spool and could still be
---   delivered.
+--   delivered. The next night also decides if only the journal is past it, and that is ahead of the logs at midnight.
 -- - 'inactive': the client is not past it, but has left, has expired or was replaced.
 -- - 'notified': the client was notified of a gap that covers it, and had not passed any of its entries before.
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
@@ -240,10 +240,12 @@ SELECT c.client, c.message, c.by_journal, c.is_claimed, c.hlc, c.wall,
         WHEN z.client IS NOT NULL AND (NOT c.is_passed_before_move {{ 'OR y.client IS NOT NULL' if any('spools') }})
             THEN 'pending'
         {% endif %}
+        {% if any('clients_ahead') %}WHEN NOT c.is_claimed AND a.wall >= {{ margin_start }} THEN 'pending'{% endif %}
         WHEN c.is_unverified THEN 'unverified'
         ELSE 'missing'
     END AS outcome
 FROM covered c
+{% if any('clients_ahead') %}LEFT JOIN {{ ref('clients_ahead') }} a ON a.client = c.client{% endif %}
 {% if any('clients_moved_at_midnight') %}
 LEFT JOIN {{ ref('clients_moved_at_midnight') }} z ON z.client = c.client
 {% if any('spools') %}
@@ -487,8 +489,7 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
 -- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
 -- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
--- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. A later
--- night does not judge a notice again, because the `lossy` event that preceded it is not carried.
+-- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE
@@ -501,4 +502,4 @@ FROM {{ ref('gap_notices') }} n
 JOIN (
     SELECT client, count(DISTINCT epoch) <= max(epoch) - min(epoch) AS has_unlogged_attempts
     FROM {{ ref('logged_sessions') }} GROUP BY client) a ON a.client = n.client
-WHERE n.reason IS NULL AND n.wall >= {{ unaudited_from - margin }} AND n.wall < {{ margin_start }}
+WHERE n.reason IS NULL AND n.wall < {{ margin_start }}

@@ -3,9 +3,10 @@
 -- check claim_not_given if any('journals')
 -- says station {station} counts {message} as acknowledged by {host} at {place:place}, but the journal does not have it{remark}
 -- Finds a message that the stations count as acknowledged, but that the host's journal lacks without a valid reason. It
--- is undecided if the journal ends before that delivery.
+-- is undecided if the journal ends before that delivery, or if the body is lost and the host has yet to be notified.
 -- Example: bob acknowledges ada's m1, m2 and m3 at station 1, and his journal has only m1 and m3.
-SELECT client, station, id AS message, place, wall, if(is_after_journal, 'undecided', 'violation') AS severity,
+SELECT client, station, id AS message, place, wall,
+    if(is_after_journal OR lacks_body, 'undecided', 'violation') AS severity,
     if(is_after_journal, ', which ends before', '') AS remark
 FROM {{ ref('journal_claims') }}
 WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal OR is_in_hole OR is_withheld)

@@ -35,13 +35,13 @@ UNION SELECT client FROM {{ ref('sessions_with_unknown_past') }} WHERE former IS
 -- Finds sequence numbers that are missing between two logged messages of one client. It is undecided if a gap in a log
 -- may hide them.
 --
--- A lost station takes its last entries with it, so it is only information if that can explain them. A loss explains
--- nothing that was sent later by a host whose sessions were all at other stations.
+-- A lost station takes its last entries with it, so it is only information if that can explain them, whatever a gap may
+-- hide. A loss explains nothing that was sent later by a host whose sessions were all at other stations.
 -- Example: the logs are complete and have ada's numbers 1, 2 and 4, but no station has logged her number 3.
 SELECT s.client, s.number, s.previous, s.id AS message, b.id AS other, x.wall, s.number - s.previous - 1 AS count,
     CASE
-        WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
         {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}
+        WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
         {% if lost %}
         WHEN y.wall <= (SELECT max(wall) FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}
@@ -62,6 +62,7 @@ WHERE s.number > greatest(s.previous, c.settled_number) + 1
 -- Example: Monday's night settles ada's messages up to number 7, and her first message in Tuesday's logs has number 9.
 SELECT
     CASE
+        {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}
         WHEN {{ 'true' if gaps_of_day else 'false' }} THEN 'undecided'
         {% if any('doubts') %}
         WHEN c.settled_at <= (SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown > 0 AND first_segment <> 1)
@@ -72,7 +73,6 @@ SELECT
             SELECT max(horizon) FROM {{ ref('log_gaps') }} WHERE last_unknown >= {{ lookup('station', floor, 1) }})
             THEN 'undecided'
         {% endif %}
-        {% if any('clients_of_lost') %}WHEN v.client IS NOT NULL THEN 'info'{% endif %}
         {% if lost %}
         WHEN c.settled_at <= (SELECT max(wall) + {{ margin }} FROM {{ ref('closed_events') }} WHERE heir = 0) THEN 'info'
         {% endif %}

@@ -11,21 +11,14 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
 -- The finding is undecided if omissible messages can account for it. So can a lost body whose host has yet to be
--- notified of a gap. So can all direct messages of a station that was lost on an earlier day, because the state does
--- not carry the events that say which bodies were lost with it.
+-- notified of a gap.
 -- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
 WITH omissible AS (
     SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_omissible) AS is_omissible
     FROM {{ ref('differing_claims') }} c
     JOIN {{ ref('mismatched_counts') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.high = c.high
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
-    {% if lost %}
-    LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }}
-    LEFT JOIN (SELECT slot, min(wall) AS wall FROM {{ ref('closed_events') }} GROUP BY slot) e ON e.slot = x.slot
-    LEFT JOIN (SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('body_lost_events') }}) b
-        ON b.station = c.station AND b.id = x.id
-    {% endif %}
-    WHERE c.is_omissible {{ 'OR b.id IS NOT NULL OR e.wall < ' ~ unaudited_from if lost }}
+    WHERE c.is_omissible OR c.lacks_body
     GROUP BY c.client, c.epoch, c.high, u.position)
 SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
     if(excused >= count, concat(', perhaps because ',

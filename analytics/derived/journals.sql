@@ -130,12 +130,13 @@ WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) A
     GROUP BY client, message)
 SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
     c.place > j.last_place AS is_after_journal,
+    {{ 'b.id IS NOT NULL' if any('body_lost_events') else 'false' }} AS lacks_body,
     g.log IS NULL AND c.acked AND h.client IS NOT NULL AS is_in_hole,
     g.log IS NULL AND coalesce(
         (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))
         OR x.kind = {{ Kind.REFUSED }} OR r.client IS NOT NULL
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
-        OR u.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }}
+        OR u.client IS NOT NULL {{ 'OR b.is_notified' if any('body_lost_events') }}
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
 FROM {{ ref('claims') }} c
 JOIN {{ ref('journals') }} j ON j.client = c.client

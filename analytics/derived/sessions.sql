@@ -77,13 +77,20 @@ WHERE given IS NULL AND wall >= {{ since }}
 -- One row for each session that began with a resume token and each origin (`slot`). The base of such a session covers
 -- what the application has `received`, whether or not it has `acked` it. An agent that restarts goes back to its last
 -- acknowledgement, so a later base can be lower. `kept` is the part of the base that no later base goes back on.
-WITH tokens AS (
-    SELECT s.session, s.client, s.epoch, s.station, s.previous_epoch, s.seen, s.gap, s.wall, k.slot,
-        {{ item('s.base', 'k.slot') }} AS base, {{ item('r.acked', 'k.slot') }} AS acked,
-        {{ item('if(s.gap, r.acked, s.base)', 'k.slot') }} AS received,
-        {{ item('coalesce(r.given, s.base)', 'k.slot') }} AS given
-    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station)
-    CROSS JOIN {{ all_slots('k') }})
+--
+-- A session `skips` messages if it has the notice of a gap and its base is not the token's. The notice of a lost
+-- station may skip nothing. A session `continues` another one unless it is the device's first.
+WITH resumed AS (
+    SELECT s.*, r.acked AS token_acked, r.given AS token_given,
+        s.gap AND (r.given IS NULL OR {{ each(item('s.base', '#') ~ ' <> ' ~ item('r.given', '#'), ' OR ') }}) AS skips
+    FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station)),
+tokens AS (
+    SELECT s.session, s.client, s.epoch, s.station, s.previous_epoch, s.seen, s.skips, s.wall, k.slot,
+        s.previous_epoch <> 0 OR (s.follows_settled AND s.opening <> {{ JOINED_AT }}) AS continues,
+        {{ item('s.base', 'k.slot') }} AS base, {{ item('s.token_acked', 'k.slot') }} AS acked,
+        {{ item('if(s.skips, s.token_acked, s.base)', 'k.slot') }} AS received,
+        {{ item('coalesce(s.token_given, s.base)', 'k.slot') }} AS given
+    FROM resumed s CROSS JOIN {{ all_slots('k') }})
 SELECT *, greatest(least(acked, received), least(received, min(if(seen, base, NULL)) OVER later)) AS kept
 FROM tokens
 WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED PRECEDING)
@@ -130,7 +137,7 @@ SELECT s.session, s.client, s.epoch, s.previous_epoch, s.station, s.seen, s.gap,
 {% if any('token_bases') %}
     coalesce(t.kept, {{ item('s.base', 'k.slot') }}) AS final_base
 FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ all_slots('k') }}
-LEFT JOIN {{ ref('token_bases') }} t ON t.session = s.session AND t.slot = k.slot AND NOT t.gap
+LEFT JOIN {{ ref('token_bases') }} t ON t.session = s.session AND t.slot = k.slot AND NOT t.skips
 {% else %}
     {{ item('s.base', 'k.slot') }} AS final_base
 FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ all_slots('k') }}

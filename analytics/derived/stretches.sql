@@ -31,23 +31,26 @@ HAVING sum(count) <> 0 OR sum(digest) % {{ DIGEST_MODULUS }} <> 0
 
 -- view lost_bodies
 -- One row for each direct message that a station has skipped because its body was lost with its origin, and each client
--- of its recipient that has been notified of a gap since it was sent.
-SELECT DISTINCT e.station, x.id, g.client
+-- of its recipient. The client `is_notified` if it has had the notice of a gap since the message was sent.
+SELECT e.station, x.id, c.client, count(g.client) > 0 AS is_notified
 FROM {{ ref('body_lost_events') }} e
 JOIN {{ ref('known_entries') }} x ON x.id = {{ id('e.slot', 'e.n') }} AND x.scope = {{ TO_HOST }}
-JOIN {{ ref('logged_sessions') }} g ON g.host = x.target AND g.gap AND g.seen AND g.wall >= x.wall - {{ margin }}
+JOIN {{ ref('clients') }} c ON c.host = x.target
+LEFT JOIN {{ ref('logged_sessions') }} g ON g.client = c.client AND g.gap AND g.seen AND g.wall >= x.wall - {{ margin }}
 WHERE {{ among('e.slot', cuts) if lost else 'false' }}
+GROUP BY e.station, x.id, c.client
 
 -- table differing_claims
 -- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
--- message: it is contested, it is in `lost_bodies`, or the host's earlier device has acknowledged it. That
--- acknowledgement may reach the station after it has logged the new device's base.
-SELECT c.*,
-    a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR b.id IS NOT NULL' if any('body_lost_events') }} AS is_omissible
+-- message: it is contested, its body is lost and the host notified, or the host's earlier device has acknowledged it.
+-- That acknowledgement may reach the station after it has logged the new device's base.
+{% set has_lost_bodies = any('body_lost_events') %}
+SELECT c.*, {{ 'b.id IS NOT NULL' if has_lost_bodies else 'false' }} AS lacks_body,
+    a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR coalesce(b.is_notified, false)' if has_lost_bodies }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
-{% if any('body_lost_events') %}
+{% if has_lost_bodies %}
 LEFT JOIN {{ ref('lost_bodies') }} b ON b.station = c.station AND b.id = c.id AND b.client = c.client
 {% endif %}
 LEFT JOIN (

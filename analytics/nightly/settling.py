@@ -33,6 +33,8 @@ CARRIED_EVENTS = (
     events.ACK,
     events.MEMBER,
     events.CLOSED,
+    events.LOSSY,
+    events.BODY_LOST,
     events.SUBSCRIBED,
     events.ENDED,
     events.POSTED,

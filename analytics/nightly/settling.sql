@@ -272,6 +272,17 @@ SELECT station, wall, client, what, base FROM {{ ref('members') }} ORDER BY clie
 -- One row for each `closed` event. All records of a station's end are carried.
 SELECT station, wall, slot, heir, cut FROM {{ ref('closed_events') }} ORDER BY slot, station, wall, heir, cut
 
+-- query carried_lossy if any('lossy_events')
+-- One row for each station whose loss was announced, with the first `lossy` event. It explains the notices that follow.
+SELECT min(station) AS station, min(wall) AS wall, slot FROM {{ ref('lossy_events') }} GROUP BY slot ORDER BY slot
+
+-- query carried_body_lost if any('body_lost_events') and any('next_backlog')
+-- One row for each entry of the next backlog and each station that has lost its body, as a `body_lost` event.
+SELECT e.station, min(e.wall) AS wall, e.slot, e.n
+FROM {{ ref('body_lost_events') }} e SEMI JOIN {{ ref('next_backlog') }} b ON b.id = {{ id('e.slot', 'e.n') }}
+GROUP BY e.station, e.slot, e.n
+ORDER BY e.station, e.slot, e.n
+
 -- table needed_changes if any('changes')
 -- One row for each change of a subscription that the next night needs.
 --

@@ -166,17 +166,22 @@ class World:
                 segment.status = "unsigned"
         return [segment for line in made.values() for segment in line]
 
-    def days(self, count: int) -> list[Segment]:
-        """Return the logs as one closed segment for each station and UTC day."""
+    def days(self, count: int, journals: tuple[int, ...] = ()) -> list[Segment]:
+        """Return the logs as one closed segment for each writer and UTC day."""
         made: list[Segment] = []
         first = min(row[0] for log in self.logs.values() for row in log) // DAY
-        for slot, log in self.logs.items():
+        writers = [({"slot": slot, "id": f"station{slot}"}, log) for slot, log in self.logs.items()]
+        for host in journals:
+            writers.append(
+                ({"writer": "journal", "id": NAMES[host], "incarnation": INCARNATION[host]}, self.journal[host])
+            )
+        for writer, log in writers:
             prev = b""
             for day in range(count):
                 begin = (first + day) * DAY
                 rows = [(w, event, tuple(values)) for w, event, values in log if begin <= w < begin + DAY]
-                header = {"slot": slot, "id": f"station{slot}", "seq": day + 1, "prev": prev, "opened": begin}
-                segment = audit_events.segment(rows, header)
+                header = writer | {"seq": day + 1, "prev": prev, "opened": begin}
+                segment = audit_events.segment(rows, header, "closed" if "slot" in writer else "unsigned")
                 segment.closed = begin + DAY
                 prev = segment.end
                 made.append(segment)

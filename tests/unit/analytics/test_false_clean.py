@@ -253,3 +253,17 @@ def test_a_repeat_of_what_only_the_resume_token_acknowledges_is_a_duplicate() ->
     world.log(1, "token", A, INCARNATION[A], world.e[A], list(world.vector[2]))
     world.ack(A)
     assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["duplicate"]
+
+
+@pytest.mark.parametrize("days", [0, 2])
+def test_a_repeat_of_what_the_token_covers_is_found_on_the_day_of_its_acknowledgement(days: int) -> None:
+    world = RestatingWorld()
+    world.send(B, to=A)
+    world.replicate()
+    acked = world.received_vector(A)
+    resume(world, A, 2, acked, acked, alone=True)
+    world.log(2, "token", A, INCARNATION[A], world.e[A], list(world.vector[1]))
+    for _ in range(days):
+        world.next_day()
+    world.ack(A)
+    assert [violations(night) for night in world.nights()] == [[]] * days + [[("duplicate", "ann")]]

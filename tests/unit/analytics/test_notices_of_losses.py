@@ -9,7 +9,7 @@ from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.settings import SECOND
-from tests.unit.analytics.audit_world import A, C, of_severity
+from tests.unit.analytics.audit_world import A, B, C, of_severity
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
@@ -101,3 +101,52 @@ def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_
     assert "a station was lost; 3 messages without a logged delivery" in output
     assert "Notified of a gap (discontinuity, 2)" in output
     assert ">2 at 2 hosts · <code>discontinuity</code>" in page(result)
+
+
+@pytest.mark.parametrize("is_acknowledged", [True, False], ids=["by an acknowledgement", "by the next session"])
+def test_a_notice_without_a_cause_is_reported_by_the_night_that_confirms_it(is_acknowledged) -> None:
+    world = CountingWorld()
+    world.send(B, to=A)
+    world.replicate()
+    world.base[A] = list(world.vector[1])
+    world.attach(A, 1, gap=True)
+    _, _, opening = world.logs[1].pop()
+    world.next_day()
+    if is_acknowledged:
+        world.log(1, "ack", *opening)
+    else:
+        world.attach(A, 1)
+    world.traffic(A, B, C)
+    world.next_day()
+    found = [[row["kind"] for row in of_severity(night.report, "violation")] for night in world.nights()]
+    assert found == [[], ["gap_unexplained"], []]
+
+
+def test_a_restarted_agent_may_receive_again_what_it_had_not_acknowledged_at_the_notice() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    a, w = net.attach(a=2, w=3)
+    a.acknowledges = False
+    w.send("m", "a")
+    net.run(SECOND)
+    lose(net, 1)
+    a.boot(2)
+    net.run(5 * SECOND)
+    a.acknowledge()
+    net.run(20 * SECOND)
+    assert a.got.count("m") == 2
+    assert set(net.verdicts()) == {"clean"}
+
+
+def test_a_journal_may_lack_a_body_that_was_lost_on_an_earlier_day() -> None:
+    world = CountingWorld()
+    message = world.send(B, to=A)
+    world.replicate()
+    world.log(1, "closed", 2, LOST, world.vector[1][2])
+    world.log(1, "body_lost", *message)
+    world.attach(A, 1, gap=True)
+    for _ in range(2):
+        world.next_day(stations=(1,))
+    world.send(C)
+    world.ack(A, lambda entries: entries[1:])
+    world.journal[A] = [row for row in world.journal[A] if tuple(row[2][2:4]) != message]
+    assert [night.report.verdict for night in nights(world.days(3, journals=(A,)), range(3))] == ["clean"] * 3

@@ -154,7 +154,7 @@ def test_a_message_that_follows_the_end_of_its_subscription_is_a_surplus() -> No
     [
         (2, True, False, "clean"),
         (2, False, False, "violated"),
-        (2, True, True, "undecided"),
+        (2, True, True, "clean"),
         (0, True, True, "violated"),
     ],
 )
