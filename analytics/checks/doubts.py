@@ -188,5 +188,7 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)
     if finding["kind"] in SHORT_COUNTS:
-        return doubt.cause not in (BELOW_WINDOW, "journal_ahead") and (is_in_time or doubt.affects_day)
+        # An earlier day's doubt ends with the host's next acknowledgement, so later stretches need no margin.
+        is_open = doubt.affects_day or finding["wall"] <= doubt.until
+        return is_open and doubt.cause not in (BELOW_WINDOW, "journal_ahead")
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)
