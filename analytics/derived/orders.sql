@@ -202,7 +202,7 @@ SELECT station, slot, if(max(initial_end) OVER whole > sum(initial) OVER whole, 
 FROM origins
 WINDOW whole AS (PARTITION BY station)
 
--- view unordered
+-- table unordered
 -- One row for each unsettled entry and each running station that has yet to order it. If a gap in the station's log may
 -- hide the entry, there is a row only if the restatement after the gap shows that the station had not ordered it.
 --

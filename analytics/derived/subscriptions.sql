@@ -440,15 +440,23 @@ GROUP BY client, message
 --
 -- A topic message must be required in the order of the session's station and of every successor that has it. A message
 -- that was in transit to the host when its SUB ended is optional, and has no row. What a lost station has not logged is
--- taken to follow its whole order, first the changes and then the messages.
+-- taken to follow its whole order, first the changes and then the messages. A message that a running station has yet to
+-- order also follows its whole order, if the client has left it for a session whose base covers that message.
+{% set has_unordered = any('unordered') %}
 WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
-        coalesce({{ pick('m.position', 'o.station') }}, if({{ among('o.station', lost) }}, {{ NEVER - 1 }}, NULL))
+        coalesce({{ pick('m.position', 'o.station') }},
+            if({{ among('o.station', lost) }} {{ 'OR n.client IS NOT NULL' if has_unordered }}, {{ NEVER - 1 }}, NULL))
             AS position
     FROM {{ ref('deciding_sessions') }} p
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
     JOIN {{ ref('logged_sessions') }} s ON s.session = p.session
     JOIN {{ ref('succession') }} o ON o.slot = s.station
+    {% if has_unordered %}
+    LEFT JOIN {{ ref('unordered') }} u ON u.id = m.message AND u.station = s.station
+    LEFT JOIN (SELECT DISTINCT client, previous_epoch FROM {{ ref('logged_sessions') }} WHERE seen AND NOT gap) n
+        ON n.client = s.client AND n.previous_epoch = s.epoch AND u.id IS NOT NULL
+    {% endif %}
     WHERE m.scope = {{ TO_TOPIC }} OR m.via = m.addressee),
 required AS (
     SELECT p.client, p.message, p.session, p.topic, min_by(v.change, p.depth) AS change,
