@@ -78,7 +78,7 @@ WHERE i.turn = i.turns
 GROUP BY i.client
 HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NOT bool_or(m.what = {{ LEFT }})
 
--- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or (gap_ends and any('deciding_sessions'))
+-- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or ((gap_ends or cuts) and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has delivered or skipped so
@@ -86,7 +86,8 @@ HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NO
 --
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
 -- UNSUB precedes m at his station, while another station has ordered it after m, or has yet to order it. If he moves
--- there first, he must receive m.
+-- there first, he must receive m. Likewise, a message is not pending if only the successor of his retired station has
+-- ordered it before his SUB, but any other station delivers it.
 WITH awaited AS (
     SELECT client, message FROM {{ ref('undelivered') }}
     {% if any('journals') %}
@@ -114,6 +115,19 @@ WITH awaited AS (
         ON h.client = u.client AND h.slot = {{ slot_of('m.message') }} AND h.passed >= {{ n_of('m.message') }}
     WHERE u.outcome = 'pending' AND ({{ each('m.position# < coalesce(c.position#, ' ~ NEVER ~ ')', ' OR ') }})
         AND ({{ each('m.position# > c.position#', ' OR ') }})
+    {% endif %}
+    {% if cuts and any('deciding_sessions') %}
+    UNION
+    SELECT p.client, p.message
+    FROM {{ ref('deciding_sessions') }} p
+    SEMI JOIN {{ ref('client_starts') }} l ON l.client = p.client AND l.is_active
+    JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m
+        ON m.message = p.message AND m.scope = {{ TO_TOPIC }} AND m.is_within_cut
+    JOIN {{ ref('subscription_ranges') }} v ON v.session = p.session AND v.depth = 0 AND v.topic = m.via
+    SEMI JOIN {{ ref('succession') }} o ON o.slot = v.station AND o.depth > 0
+    ANTI JOIN {{ ref('host_progress') }} h
+        ON h.client = p.client AND h.slot = {{ slot_of('m.message') }} AND h.passed >= {{ n_of('m.message') }}
+    WHERE {{ pick('m.position', 'v.station') }} BETWEEN v.low + 1 AND v.required
     {% endif %}
     {% if gap_ends and any('deciding_sessions') %}
     UNION
