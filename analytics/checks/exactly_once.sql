@@ -180,8 +180,8 @@ WHERE l.client <> l.ancestor AND d.acked
 -- table undelivered if any('mismatched_messages', 'is_required AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks a
 -- message that the stations' logs do not show as delivered, although the client's journal has it or never records its
--- kind, as with a refusal. It `is_claimed` if the client is past it by the stations' logs alone. A vector covers a
--- resent message if it covers any of its entries.
+-- kind, as with a refusal. It `has_delivery` if the journal or a log has a delivery of it, and `is_claimed` if the
+-- client is past it by the stations' logs alone. A vector covers a resent message if it covers any of its entries.
 --
 -- `outcome` is one of:
 -- - 'pending': the client can still receive it. That includes a message that it seems to have passed in a move around
@@ -193,7 +193,8 @@ WHERE l.client <> l.ancestor AND d.acked
 -- - 'unverified': the client is past it, but the session that may have delivered it is in no log.
 -- - 'missing': the client is past it, and none of the above explains that.
 WITH unacknowledged AS (
-    SELECT b.client, b.message, b.acks > 0 {{ 'OR excused.client IS NOT NULL' if any('journals') }} AS by_journal
+    SELECT b.client, b.message, b.acks > 0 {{ 'OR excused.client IS NOT NULL' if any('journals') }} AS by_journal,
+        b.acks > 0 OR b.claimed > 0 AS has_delivery
     FROM {{ ref('mismatched_messages') }} b
     {% if any('client_starts', 'turn > line') %}
     ANTI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
@@ -210,7 +211,7 @@ WITH unacknowledged AS (
     {% endif %}
     WHERE b.is_required AND (b.acks = 0 OR b.claimed = 0)),
 covered AS (
-    SELECT u.client, u.message, u.by_journal, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
+    SELECT u.client, u.message, u.by_journal, u.has_delivery, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
         coalesce(bool_or(x.n <= p.claimed), false) AS is_claimed,
         min(if(x.n <= p.notice_base, p.notice_epoch, NULL)) < coalesce(
@@ -229,9 +230,9 @@ covered AS (
         JOIN {{ ref('logged_sessions') }} g ON g.client = w.client AND g.previous_epoch = w.epoch
         WHERE g.gap AND w.position > g.cursor) q ON q.client = u.client AND q.message = u.message
     {% endif %}
-    GROUP BY u.client, u.message, u.by_journal, l.is_active
+    GROUP BY u.client, u.message, u.by_journal, u.has_delivery, l.is_active
     HAVING bool_and(x.n > {{ pick('l.start', 'x.slot') }}))
-SELECT c.client, c.message, c.by_journal, c.is_claimed, c.hlc, c.wall,
+SELECT c.client, c.message, c.by_journal, c.has_delivery, c.is_claimed, c.hlc, c.wall,
     CASE
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'inactive')
@@ -277,7 +278,7 @@ SELECT client, message, hlc FROM {{ ref('undelivered') }} WHERE outcome = 'pendi
 -- 'missing', because that segment cannot have held it. A message that an earlier day's missing logs explain has no row.
 WITH passed AS (
 {% if any('doubts') %}
-    SELECT u.client, u.message, u.by_journal, u.wall,
+    SELECT u.client, u.message, u.by_journal, u.has_delivery, u.wall,
         if(d.client IS NOT NULL OR (u.outcome = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing')
             AS outcome
     FROM {{ ref('undelivered') }} u
@@ -291,12 +292,12 @@ WITH passed AS (
     SELECT * FROM {{ ref('undelivered') }} WHERE outcome IN ('missing', 'unverified')
 {% endif %}),
 covering AS (
-    SELECT u.client, u.message, u.outcome, u.by_journal, u.wall, min(b.session) AS session
+    SELECT u.client, u.message, u.outcome, u.by_journal, u.has_delivery, u.wall, min(b.session) AS session
     FROM passed u
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('bases') }} b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
-    GROUP BY u.client, u.message, u.outcome, u.by_journal, u.wall)
-SELECT c.client, c.message, c.outcome, c.by_journal, s.station, s.epoch AS place, s.previous_epoch,
+    GROUP BY u.client, u.message, u.outcome, u.by_journal, u.has_delivery, u.wall)
+SELECT c.client, c.message, c.outcome, c.by_journal, c.has_delivery, s.station, s.epoch AS place, s.previous_epoch,
     coalesce(s.wall, c.wall) AS wall,
     if(s.epoch IS NULL,
         concat('it has acknowledged later messages of station ', {{ slot_of('c.message') }}),
@@ -316,7 +317,7 @@ LEFT JOIN (
     SELECT client, message, min(station) AS station FROM {{ ref('journal_claims') }} WHERE acked AND log IS NULL
     GROUP BY client, message) c ON c.client = k.client AND c.message = k.message
 {% endif %}
-WHERE k.outcome = 'missing' AND NOT k.by_journal
+WHERE k.outcome = 'missing' AND NOT (k.by_journal AND k.has_delivery)
 
 -- check unverified if any('skipped_undelivered')
 -- says no log shows that host {host} acknowledged {message}, although {reason}; {lack}
@@ -338,7 +339,7 @@ WHERE k.outcome = 'unverified' AND NOT k.by_journal
 -- signed, so this is undecided.
 -- Example: bob acknowledges nothing at station 1, and his next base at station 2 covers m. His journal has m.
 SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
-WHERE outcome = 'missing' AND by_journal
+WHERE outcome = 'missing' AND by_journal AND has_delivery
 
 -- view settled_repeats if any('carried_last_acks')
 -- One row for each session and origin of which it repeats settled messages. `message` is the last one that the client
