@@ -78,7 +78,20 @@ WHERE i.turn = i.turns
 GROUP BY i.client
 HAVING bool_or(m.what = {{ EXPIRED }} AND m.wall >= {{ settled_before }}) AND NOT bool_or(m.what = {{ LEFT }})
 
--- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or ((gap_ends or cuts) and any('deciding_sessions'))
+-- table overtaken_expiries if any('undelivered', "outcome = 'inactive'")
+-- One row for each client that one station expired at `wall`, just as its last session was active at another. Until
+-- that station learned of the expiry, it delivered later messages, which the host reports when it returns. They are
+-- carried for the time `session_retention`.
+SELECT s.client, max(m.wall) AS wall
+FROM {{ ref('logged_sessions') }} s
+JOIN {{ ref('members') }} m ON m.host = s.host
+ANTI JOIN {{ ref('logged_sessions') }} n ON n.host = s.host AND n.seen AND n.wall > s.wall
+WHERE s.seen AND (m.what = {{ LEFT }}
+    OR (m.what = {{ EXPIRED }} AND m.station <> s.station AND abs(m.wall - s.last_wall) <= {{ margin }}))
+GROUP BY s.client
+HAVING NOT bool_or(m.what = {{ LEFT }}) AND max(m.wall) >= {{ until - session_retention }}
+
+-- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or any('overtaken_expiries') or ((gap_ends or cuts) and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has delivered or skipped so
@@ -101,6 +114,12 @@ WITH awaited AS (
     UNION
     SELECT client, message FROM {{ ref('undelivered') }} SEMI JOIN {{ ref('expiring_clients') }} USING (client)
     WHERE outcome = 'inactive'
+    {% endif %}
+    {% if any('overtaken_expiries') %}
+    UNION
+    SELECT u.client, u.message
+    FROM {{ ref('undelivered') }} u JOIN {{ ref('overtaken_expiries') }} e ON e.client = u.client
+    WHERE u.outcome = 'inactive' AND abs(u.wall - e.wall) <= {{ margin }}
     {% endif %}
     {% if any('changes') %}
     UNION
