@@ -191,4 +191,6 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
         # An earlier day's doubt ends with the host's next acknowledgement, so later stretches need no margin.
         is_open = doubt.affects_day or finding["wall"] <= doubt.until
         return is_open and doubt.cause not in (BELOW_WINDOW, "journal_ahead")
+    if finding["kind"] == "claim_not_given" and doubt.cause == BELOW_WINDOW:
+        return doubt.affects_day  # the claim itself is of an entry that the night has
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)
