@@ -167,7 +167,8 @@ WHERE turn = 1
 -- for the positions in (`low`, `high`]. Sessions before a client's first logged one are left out if they may have been
 -- settled.
 WITH oldest AS (
-    SELECT client, min(if(previous_epoch = 0, epoch, 0)) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client)
+    SELECT client, greatest(min(if(previous_epoch = 0, epoch, 0)), max(if(follows_settled, epoch, 0))) AS epoch
+    FROM {{ ref('logged_sessions') }} GROUP BY client)
 SELECT c.client, c.host, a.epoch, a.station, max(if(a.wall < {{ unaudited_from }}, greatest(a.cursor, 0), 0)) AS low,
     max(a.cursor) AS high, max(a.wall) AS wall
 FROM {{ ref('ack_events') }} a

@@ -490,8 +490,8 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
 -- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
 -- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
--- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. An expiry
--- in a gap may take effect only when its station is back, and the restatement at that time does not show it yet.
+-- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. An
+-- expiry in a gap may take effect only when its station is back, and the restatement at that time does not show it.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE

@@ -46,7 +46,8 @@ GROUP BY e.station, x.id, c.client
 -- That acknowledgement may reach the station after it has logged the new device's base.
 {% set has_lost_bodies = any('body_lost_events') %}
 SELECT c.*, {{ 'b.id IS NOT NULL' if has_lost_bodies else 'false' }} AS lacks_body,
-    a.id IS NOT NULL OR i.client IS NOT NULL {{ 'OR coalesce(b.is_notified, false)' if has_lost_bodies }} AS is_omissible
+    a.id IS NOT NULL OR i.client IS NOT NULL
+        {{ 'OR coalesce(b.is_notified, false)' if has_lost_bodies }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
 SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
