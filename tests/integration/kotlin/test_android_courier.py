@@ -206,7 +206,8 @@ def test_a_push_that_is_killed_announces_its_order_once(office, phone, name, ste
     if step != "before-saving":
         office.group.cut(name)  # the announcement must not depend on a repetition of the message
         phone.start("show")
-        until(phone.alerts, "the order is announced")
+        # The stand-in for the shade records the alert first. Unlike Android's, it can be killed between the two writes.
+        until(lambda: phone.showing() == ["one"], "the order is announced")
         office.group.restore(name)
     phone.start()
     assert phone.push()
