@@ -3,10 +3,9 @@
 -- A settled entry is carried only for the clients that awaited it then. An event with `seg = 0` is a carried one.
 
 -- view settled_origins
--- One row for each station, with the last of its entries that an earlier night has settled. A base need not mention a
--- station that `has_ended`, so only a base above 0 says how far a client has come in that station's entries.
-SELECT slot, least({{ lookup('slot', floor, 1) }} - 1, {{ lookup('slot', cuts, NEVER) }}) AS last_settled,
-    {{ among('slot', cuts) }} AS has_ended
+-- One row for each station, with the last of its entries that an earlier night has settled. No base reaches beyond the
+-- cut of a station that has ended.
+SELECT slot, least({{ lookup('slot', floor, 1) }} - 1, {{ lookup('slot', cuts, NEVER) }}) AS last_settled
 FROM {{ all_slots('k') }}
 
 -- view clients_after_expiry
@@ -39,10 +38,10 @@ SELECT DISTINCT s.client
 FROM {{ ref('logged_sessions') }} s
 JOIN {{ ref('clients') }} own ON own.client = s.client
 JOIN {{ ref('clients') }} other ON other.host = s.host AND other.client <> s.client
-JOIN {{ ref('carried_last_acks') }} m ON m.client = other.client AND {{ item('s.base', 'm.slot') }} < m.n
+JOIN {{ ref('carried_last_acks') }} m ON m.client = other.client
+    AND {{ item('s.base', 'm.slot') }} < least(m.n, {{ lookup('m.slot', cuts, NEVER) }})
 ANTI JOIN {{ ref('session_events') }} k ON k.seg = 0 AND k.host = s.host AND k.incarnation = own.incarnation
     AND (k.epoch >= s.epoch OR {{ item('k.base', 'm.slot') }} <= {{ item('s.base', 'm.slot') }})
-WHERE {{ item('s.base', 'm.slot') }} > 0 OR NOT {{ among('m.slot', cuts) }}
 
 -- view discovered_clients
 -- One row for each client that starts before the last settled entry of some origin (`station`), and whose host the
@@ -59,7 +58,7 @@ FROM {{ ref('client_starts') }} l
 ANTI JOIN known h ON h.host = l.host
 LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session
 JOIN {{ ref('settled_origins') }} k
-    ON NOT k.has_ended AND greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
+    ON greatest({{ pick('l.start', 'k.slot') }}, {{ item('s.base', 'k.slot') }}) < k.last_settled
 GROUP BY l.client
 
 -- table uncarried_clients if floor or any('doubts')
@@ -106,8 +105,7 @@ advances AS (
     UNION ALL
     SELECT s.affected_client, s.wall, true, s.gap
     FROM attended s
-    ANTI JOIN {{ ref('settled_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled
-        AND (NOT k.has_ended OR {{ item('s.base', 'k.slot') }} > 0)),
+    ANTI JOIN {{ ref('settled_origins') }} k ON {{ item('s.base', 'k.slot') }} < k.last_settled),
 progress AS (
     SELECT affected_client, coalesce(min(if(is_past, wall, NULL)), {{ NEVER }}) AS ends_at,
         min(if(wall >= {{ unaudited_from }} AND NOT is_notified, wall, NULL)) AS first_of_day
@@ -122,7 +120,7 @@ LEFT JOIN (SELECT host, bool_or(is_active) AS is_active FROM {{ ref('client_star
 UNION ALL
 SELECT s.client, NULL, min(k.slot), true, 0
 FROM {{ ref('sessions_crossing_gaps') }} s
-JOIN {{ ref('settled_origins') }} k
-    ON NOT k.has_ended AND {{ item('s.base', 'k.slot') }} < {{ lookup('k.slot', last_unknown, 0) }}
+JOIN {{ all_slots('k') }}
+    ON {{ item('s.base', 'k.slot') }} < least({{ lookup('k.slot', last_unknown, 0) }}, {{ lookup('k.slot', cuts, NEVER) }})
 GROUP BY s.client
 {% endif %}

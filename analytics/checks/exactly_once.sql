@@ -116,6 +116,7 @@ WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n
 --
 -- `kept` is the highest entry that the client had passed before the notice, so the notice excuses only the entries in
 -- (`kept`, `notice_base`]. For example, if bob's session 2 skips m and he expires a week later, m is still lost.
+-- `kept_claimed` is the same without the journal's evidence.
 --
 -- A new device's first session is logged only once the device confirms it. If the host has expired in between, the
 -- session's base already covers what the expiry discarded. It delivers nothing, and the next one must bring the notice.
@@ -163,9 +164,10 @@ by_session AS (
     {% endif %}
     GROUP BY client, slot, epoch)
 SELECT client, slot, max(passed) AS passed, max(claimed) AS claimed, max(unverified) AS unverified, notice_base,
-    notice_epoch, min(kept) AS kept, max(before_move) AS before_move
+    notice_epoch, min(kept) AS kept, min(kept_claimed) AS kept_claimed, max(before_move) AS before_move
 FROM (
-    SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept, if(notice_base > 0, epoch, NULL) AS notice_epoch
+    SELECT *, coalesce(max(passed) OVER earlier, 0) AS kept, coalesce(max(claimed) OVER earlier, 0) AS kept_claimed,
+        if(notice_base > 0, epoch, NULL) AS notice_epoch
     FROM by_session
     WINDOW earlier AS (PARTITION BY client, slot ORDER BY epoch ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING))
 GROUP BY client, slot, notice_base, notice_epoch
@@ -215,7 +217,7 @@ covered AS (
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
         coalesce(bool_or(x.n <= p.claimed), false) AS is_claimed,
         min(if(x.n <= p.notice_base, p.notice_epoch, NULL)) < coalesce(
-            min(if(x.n <= p.kept AND NOT u.by_journal {{ 'AND q.client IS NULL' if any('spools') }},
+            min(if(x.n <= if(u.by_journal, p.kept_claimed, p.kept) {{ 'AND q.client IS NULL' if any('spools') }},
                 p.notice_epoch, NULL)), {{ NEVER }}) AS is_notified,
         bool_or(x.n <= p.unverified) AS is_unverified, bool_or(x.n <= p.before_move) AS is_passed_before_move
     FROM unacknowledged u
@@ -344,13 +346,13 @@ WHERE outcome = 'missing' AND by_journal AND has_delivery
 -- view settled_repeats if any('carried_last_acks')
 -- One row for each session and origin of which it repeats settled messages. `message` is the last one that the client
 -- had acknowledged, in session `earlier`. No deliveries are derived for settled entries, so only the base or the spool
--- can show this. A base may leave out a station that has ended.
+-- can show this. No base covers an entry beyond the cut of a lost station.
 SELECT s.session, s.client, s.epoch, s.station, s.wall, {{ id('m.slot', 'm.n') }} AS message, m.epoch AS earlier
 FROM {{ ref('logged_sessions') }} s JOIN {{ ref('carried_last_acks') }} m ON m.client = s.client AND m.epoch < s.epoch
 {% if any('spools') %}
 LEFT JOIN {{ ref('spools') }} w ON w.session = s.session AND w.id = {{ id('m.slot', 'm.n') }}
 {% endif %}
-WHERE (s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND NOT {{ among('m.slot', cuts) }})
+WHERE (s.reported > 0 AND {{ item('s.base', 'm.slot') }} < m.n AND m.n <= {{ lookup('m.slot', cuts, NEVER) }})
     {{ 'OR w.position <= s.reported' if any('spools') }}
 
 -- check base_too_low if any('carried_last_acks')
@@ -381,7 +383,7 @@ SELECT b.client, min(d.station) AS station, b.epoch AS place, min(d.wall) AS wal
 FROM {{ ref('lowered_bases') }} b
 JOIN {{ ref('mismatched_counts') }} d ON d.client = b.client AND d.epoch = b.epoch AND d.sent > d.owed
 ANTI JOIN {{ ref('settled_repeats') }} r ON r.client = b.client AND r.epoch = b.epoch
-WHERE b.marked < {{ lookup('b.slot', floor, 0) }} AND NOT {{ among('b.slot', cuts) }}
+WHERE b.marked < {{ lookup('b.slot', floor, 0) }} AND b.marked <= {{ lookup('b.slot', cuts, NEVER) }}
 GROUP BY b.client, b.epoch, b.slot, b.marked
 
 -- check base_unearned if any('lowered_bases')

@@ -113,6 +113,21 @@ def test_a_settled_message_that_a_later_session_repeats_is_found(first: Night, t
     assert "session 3 of host ann at station station1 begins before 1:4" in summary(night, about(day(AWAY)))["sentence"]
 
 
+@pytest.mark.parametrize("heir", [1, 0], ids=["retired", "lost"])
+@pytest.mark.parametrize("repeats", [False, True])
+def test_a_repeat_is_found_after_the_origin_has_ended(first: Night, heir: int, repeats: bool) -> None:
+    world = bob_sleeps()
+    state = run_night(world.days(2), day(1), first.state).state
+    world.attach(A, 1)
+    world.log(1, "closed", 2, heir, EFFECT[1])
+    world.attach(C, 1)
+    if repeats:
+        world.change(1, "session", {"host": C, "e": world.e[C]}, base=[0, ON_TOPIC[1], EFFECT[1] - 1])
+    world.ack(C)
+    night = run_night(world.days(AWAY + 1), day(AWAY), state)
+    assert found(night) == [("base_too_low", "cid", EFFECT)] * repeats
+
+
 def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
     world = attached_world()
     world.send(A)
