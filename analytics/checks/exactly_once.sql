@@ -414,7 +414,13 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
 --   the loss. A station that was declared lost just as it retired ends with a successor, and counts if it is `lossy`.
 {% set has_loss = lost or any('lossy_events', among('slot', cuts)) %}
-WITH inherited AS (
+WITH announced AS (SELECT slot, min(wall) AS wall FROM {{ ref('lossy_events') }} GROUP BY slot),
+losses AS (
+    SELECT wall FROM announced
+    UNION ALL
+    SELECT c.wall FROM {{ ref('closed_events') }} c LEFT JOIN announced y ON y.slot = c.slot
+    WHERE c.heir = 0 OR y.slot IS NOT NULL),
+inherited AS (
     SELECT DISTINCT l.client
     FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
     JOIN {{ ref('members') }} m ON m.client = a.client
@@ -441,17 +447,14 @@ notices AS (
         i.client IS NOT NULL AND e.session IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
             l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
-        {% if has_loss %}, p.epoch IS NULL AS may_follow_loss{% endif %}
+        {% if lost or any('lossy_events') %}, p.epoch IS NULL AS may_follow_loss{% endif %}
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('client_starts') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
     LEFT JOIN after_expiry e ON e.session = s.session
-    {% if has_loss %}
+    {% if lost or any('lossy_events') %}
     LEFT JOIN (
         SELECT DISTINCT client, epoch FROM {{ ref('logged_sessions') }}
-        WHERE NOT gap AND wall > {{ grace }} + (
-            SELECT max(wall) FROM {{ ref('closed_events') }} c
-            LEFT JOIN (SELECT slot FROM {{ ref('lossy_events') }}) y ON y.slot = c.slot
-            WHERE heir = 0 OR y.slot IS NOT NULL)) p
+        WHERE NOT gap AND wall > {{ grace }} + (SELECT max(wall) FROM losses)) p
         ON p.client = s.client AND p.epoch = s.previous_epoch
     {% endif %}
     WHERE s.gap AND s.seen)
@@ -461,11 +464,13 @@ SELECT n.client, n.station, n.place, n.wall,
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
         {% if has_loss %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
-        {% if any('lossy_events') %}WHEN n.wall >= y.wall - {{ margin }} THEN 'a station was lost'{% endif %}
+        {% if any('lossy_events') %}
+        WHEN n.may_follow_loss AND n.wall >= y.wall - {{ margin }} THEN 'a station was lost'
+        {% endif %}
     END AS reason
 FROM notices n
 {% if any('lossy_events') %}
-CROSS JOIN (SELECT min(wall) AS wall FROM {{ ref('lossy_events') }} WHERE NOT {{ among('slot', cuts) }}) y
+CROSS JOIN (SELECT min(wall) AS wall FROM announced WHERE NOT {{ among('slot', cuts) }}) y
 {% endif %}
 LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = a.host AND c.began = a.began
@@ -494,13 +499,15 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
 -- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. An
 -- expiry in a gap may take effect only when its station is back, and the restatement at that time does not show it.
+--
+-- A notice whose acknowledgement was carried is left out. An earlier night has judged it, by evidence that may be gone.
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE
-        WHEN {{ 'true' if lost else 'false' }}
+        WHEN {{ 'true' if lost or any('lossy_events', 'NOT ' ~ among('slot', cuts)) else 'false' }}
             {% for slot in gaps_of_day %} OR n.wall > {{ reach.get(slot, 0) }}{% endfor %} THEN 'undecided'
         {% for r in repairs if r.station not in gaps_of_day %}
-        WHEN n.wall <= {{ r.wall + margin }} THEN if(n.wall >= {{ unaudited_from - margin }}, 'undecided', 'earlier')
+        WHEN n.wall <= {{ r.wall + margin }} THEN 'undecided'
         {% endfor %}
         WHEN a.has_unlogged_attempts THEN {{ severity_of('n.wall', *gap_ends) }}
         ELSE 'violation'
@@ -509,4 +516,6 @@ FROM {{ ref('gap_notices') }} n
 JOIN (
     SELECT client, count(DISTINCT epoch) <= max(epoch) - min(epoch) AS has_unlogged_attempts
     FROM {{ ref('logged_sessions') }} GROUP BY client) a ON a.client = n.client
+ANTI JOIN (SELECT client, epoch FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
+    WHERE seg = 0) k ON k.client = n.client AND k.epoch = n.place AND n.wall < {{ unaudited_from - margin }}
 WHERE n.reason IS NULL AND n.wall < {{ margin_start }}

@@ -11,14 +11,14 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- each message that the digest identifies, and otherwise one for the stretch.
 --
 -- The finding is undecided if omissible messages can account for it. So can a lost body whose host has yet to be
--- notified of a gap.
+-- notified of a gap, or whose `body_lost` event may be in a missing segment.
 -- Example: station 1 has m1, m2 and m3 for bob, and its frame has only m1 and m3.
 WITH omissible AS (
     SELECT c.client, c.epoch, c.high, u.position, count(*) AS count, bool_and(c.is_omissible) AS is_omissible
     FROM {{ ref('differing_claims') }} c
     JOIN {{ ref('mismatched_counts') }} d ON d.client = c.client AND d.epoch = c.epoch AND d.high = c.high
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
-    WHERE c.is_omissible OR c.lacks_body
+    WHERE c.is_omissible OR c.may_lack_body
     GROUP BY c.client, c.epoch, c.high, u.position)
 SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
     if(excused >= count, concat(', perhaps because ',

@@ -43,9 +43,11 @@ GROUP BY e.station, x.id, c.client
 -- table differing_claims
 -- One row for each row of `stretch_claims` in those sessions. It `is_omissible` if the station need not have kept the
 -- message: it is contested, its body is lost and the host notified, or the host's earlier device has acknowledged it.
--- That acknowledgement may reach the station after it has logged the new device's base.
+-- That acknowledgement may reach the station after it has logged the new device's base. It `may_lack_body` if the
+-- station has logged that loss, or if a gap in the station's log may hide that event.
 {% set has_lost_bodies = any('body_lost_events') %}
-SELECT c.*, {{ 'b.id IS NOT NULL' if has_lost_bodies else 'false' }} AS lacks_body,
+SELECT c.*, {{ 'b.id IS NOT NULL' if has_lost_bodies else 'false' }}
+        {{ 'OR x.id IS NOT NULL' if lost and gap_ends }} AS may_lack_body,
     a.id IS NOT NULL OR i.client IS NOT NULL
         {{ 'OR coalesce(b.is_notified, false)' if has_lost_bodies }} AS is_omissible
 FROM {{ ref('stretch_claims') }} c
@@ -53,6 +55,10 @@ SEMI JOIN {{ ref('differing_sessions') }} d ON d.client = c.client AND d.epoch =
 LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
 {% if has_lost_bodies %}
 LEFT JOIN {{ ref('lost_bodies') }} b ON b.station = c.station AND b.id = c.id AND b.client = c.client
+{% endif %}
+{% if lost and gap_ends %}
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }} AND {{ among('x.slot', lost) }}
+    AND {{ in_gap('c.station', 'x.sent_at') }}
 {% endif %}
 LEFT JOIN (
     SELECT DISTINCT client, message

@@ -38,7 +38,7 @@ from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
 from roamcast.analytics.nightly.overtaking import backlog_order_findings
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
-_RECURRING = ("discontinuity", "gap_unexplained", "restatement_differs", "base_too_low", *SHORT_COUNTS)
+_RECURRING = ("discontinuity", "restatement_differs", "base_too_low", *SHORT_COUNTS)
 """The findings that can occur again with the same host and message."""
 
 Entry = tuple[int, int]
@@ -183,7 +183,8 @@ def key_of(finding: Mapping[str, Any]) -> str:
     """Return what identifies a finding across nights."""
     names = ("kind", "severity", "host", "slot", "n", "other_slot", "other_n")
     where = 0 if finding["host"] or finding["kind"] == "facts_differ" else finding["station"]
-    return _digest([where, *(finding[name] for name in names)])
+    session = [finding["place"]] if finding["kind"] == "gap_unexplained" else []
+    return _digest([where, *(finding[name] for name in names), *session])
 
 
 def has_recurred(finding: Mapping[str, Any], report: Report) -> bool:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pytest
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
+from roamcast.middleware.model.delivery_log import EXPIRED
 from roamcast.middleware.model.settings import SECOND
-from tests.unit.analytics.audit_world import A, B, C, of_severity
+from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
@@ -18,6 +21,20 @@ from tests.unit.analytics.reports import about
 from tests.unit.middleware.failover.operations import lose
 
 HEIR, LOST = 1, 0
+
+
+def skip_with_notice(world: CountingWorld) -> None:
+    """Station 1 skips a message for ann, and notifies her of a gap."""
+    world.send(B, to=A)
+    world.replicate()
+    world.base[A] = list(world.vector[1])
+    world.attach(A, 1, gap=True)
+
+
+def unexplained(world: CountingWorld, without: Sequence[tuple[int, int]] = ()) -> list[list[str]]:
+    """Return the severities of each night's unexplained notices."""
+    findings = (night.report.findings.to_pylist() for night in world.nights(without=without))
+    return [[row["severity"] for row in rows if row["kind"] == "gap_unexplained"] for rows in findings]
 
 
 def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
@@ -32,6 +49,19 @@ def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
         net.next_day()
     assert a.got == ["Discontinuity"]
     assert net.verdicts() == ["clean"] * 5
+
+
+def test_a_removal_that_waits_does_not_explain_every_later_notice() -> None:
+    world = CountingWorld()
+    world.log(1, "lossy", 3)
+    for has_gap in (True, False):
+        world.attach(A, 1, gap=has_gap)
+        world.traffic(A, B, C)
+        world.next_day()
+        world.next_day()
+    skip_with_notice(world)
+    world.traffic(A, B, C)
+    assert unexplained(world) == [[], [], [], [], ["undecided"]]
 
 
 def test_a_loss_that_races_a_retirement_explains_a_notice_on_a_later_day() -> None:
@@ -106,10 +136,7 @@ def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_
 @pytest.mark.parametrize("is_acknowledged", [True, False], ids=["by an acknowledgement", "by the next session"])
 def test_a_notice_without_a_cause_is_reported_by_the_night_that_confirms_it(is_acknowledged) -> None:
     world = CountingWorld()
-    world.send(B, to=A)
-    world.replicate()
-    world.base[A] = list(world.vector[1])
-    world.attach(A, 1, gap=True)
+    skip_with_notice(world)
     _, _, opening = world.logs[1].pop()
     world.next_day()
     if is_acknowledged:
@@ -120,6 +147,59 @@ def test_a_notice_without_a_cause_is_reported_by_the_night_that_confirms_it(is_a
     world.next_day()
     found = [[row["kind"] for row in of_severity(night.report, "violation")] for night in world.nights()]
     assert found == [[], ["gap_unexplained"], []]
+
+
+@pytest.mark.parametrize("days", [1, 3])
+def test_a_second_notice_without_a_cause_is_reported_if_it_comes_just_before_midnight(days) -> None:
+    world = CountingWorld()
+    skip_with_notice(world)
+    for _ in range(days - 1):
+        world.traffic(A, B, C)
+        world.next_day()
+    world.now += DAY - world.now % DAY - 300 * SECOND
+    skip_with_notice(world)
+    for _ in range(2):
+        world.next_day()
+        world.traffic(A, B, C)
+    assert unexplained(world) == [["violation"], *[[]] * (days - 1), ["violation"], []]
+
+
+def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> None:
+    world = CountingWorld()
+    skip_with_notice(world)
+    _, _, opening = world.logs[1].pop()
+    for _ in range(3):
+        world.next_day()
+    world.log(1, "ack", *opening)
+    world.traffic(A, B, C)
+    world.next_day()
+    assert unexplained(world, without=[(2, 1)]) == [[], [], [], ["undecided"], []]
+
+
+@pytest.mark.full
+def test_a_notice_is_not_judged_again_when_the_audit_gives_up_a_missing_segment() -> None:
+    world = CountingWorld()
+    world.next_day()
+    world.log(2, "member", A, INCARNATION[A], EXPIRED, list(world.vector[2]))
+    skip_with_notice(world)
+    for _ in range(10):
+        world.traffic(A, B, C)
+        world.next_day()
+    assert unexplained(world, without=[(2, 1)]) == [[], ["undecided"], *[[]] * 10]
+
+
+@pytest.mark.parametrize(("without", "severity"), [([(1, 1)], "undecided"), ([], "violation")])
+def test_a_missing_segment_may_hide_that_a_body_was_lost(without, severity) -> None:
+    world = CountingWorld()
+    three_messages(world)
+    world.log(1, "closed", 2, LOST, world.vector[1][2])
+    for _ in range(3):
+        world.next_day(stations=(1,))
+        world.logs[1][-1][2][2] = [2, LOST, world.vector[1][2]]
+    world.attach(A, 1, gap=True)
+    world.ack(A, lambda entries: entries[:2])
+    findings = world.nights(without=without)[-1].report.findings.to_pylist()
+    assert [row["severity"] for row in findings if row["kind"] == "not_sent"] == [severity]
 
 
 def test_a_restarted_agent_may_receive_again_what_it_had_not_acknowledged_at_the_notice() -> None:
