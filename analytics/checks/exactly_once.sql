@@ -409,8 +409,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 --   explain a notice on Friday.
 -- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
 --   the notice to the new one.
--- - The notices of a loss precede its `closed` event, and a `lossy` event announces them. A station before 0.6.0 logs
---   none, so the next night decides about a notice just before midnight.
+-- - The notices of a loss precede its `closed` event, and a `lossy` event announces them (`follows_announcement`). A
+--   station before 0.6.0 logs none, so the next night decides about a notice just before midnight.
 -- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
 --   the loss. A station that was declared lost just as it retired ends with a successor, and counts if it is `lossy`.
 {% set has_loss = lost or any('lossy_events', among('slot', cuts)) %}
@@ -446,11 +446,16 @@ notices AS (
         l.has_expired AND e.session IS NOT NULL AS has_expired,
         i.client IS NOT NULL AND e.session IS NOT NULL AS inherits_expiry,
         s.session = l.first_session AND (
-            l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new
+            l.has_rejoined OR NOT l.is_enrolled {% if floor %}OR s.opening = {{ JOINED_AT }}{% endif %}) AS is_new,
+        {{ 'coalesce(s.wall >= y.wall - ' ~ margin ~ ', false)' if any('lossy_events') else 'false' }}
+            AS follows_announcement
         {% if lost or any('lossy_events') %}, p.epoch IS NULL AS may_follow_loss{% endif %}
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('client_starts') }} l ON l.client = s.client
     LEFT JOIN inherited i ON i.client = s.client
     LEFT JOIN after_expiry e ON e.session = s.session
+    {% if any('lossy_events') %}
+    CROSS JOIN (SELECT min(wall) AS wall FROM announced WHERE NOT {{ among('slot', cuts) }}) y
+    {% endif %}
     {% if lost or any('lossy_events') %}
     LEFT JOIN (
         SELECT DISTINCT client, epoch FROM {{ ref('logged_sessions') }}
@@ -464,14 +469,9 @@ SELECT n.client, n.station, n.place, n.wall,
         WHEN n.has_expired OR (n.inherits_expiry AND NOT n.is_new) THEN 'its custody had ended'
         WHEN n.is_new THEN 'it is new'
         {% if has_loss %}WHEN n.may_follow_loss THEN 'a station was lost'{% endif %}
-        {% if any('lossy_events') %}
-        WHEN n.may_follow_loss AND n.wall >= y.wall - {{ margin }} THEN 'a station was lost'
-        {% endif %}
-    END AS reason
+        {% if any('lossy_events') %}WHEN n.may_follow_loss AND n.follows_announcement THEN 'a station was lost'{% endif %}
+    END AS reason, n.follows_announcement
 FROM notices n
-{% if any('lossy_events') %}
-CROSS JOIN (SELECT min(wall) AS wall FROM announced WHERE NOT {{ among('slot', cuts) }}) y
-{% endif %}
 LEFT JOIN {{ ref('absences') }} a ON a.notice = n.session
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = a.host AND c.began = a.began
 LEFT JOIN (
@@ -494,9 +494,10 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 
 -- check gap_unexplained if any('gap_notices')
 -- says host {host} was notified of a gap in session {place} at station {station}, and its custody had not ended
--- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, it
--- is undecided: the notices of a loss are held back until all stations of the group are recent enough to give them, so
--- they may come at any later time. The same holds after the end of a log, whose station may have been declared lost.
+-- Finds the notice of a gap that no expiry, new incarnation or lost station explains. If any station was ever lost, or
+-- is being removed as lost, it is undecided: the notices of a loss are held back until all stations of the group are
+-- recent enough to give them, so they may come at any later time. The same holds after the end of a log, whose station
+-- may have been declared lost.
 -- A gap in a log may also hide an attempt of the host to attach, and the expiry that this station then decided. An
 -- expiry in a gap may take effect only when its station is back, and the restatement at that time does not show it.
 --
@@ -504,7 +505,7 @@ FROM {{ ref('gap_notices') }} WHERE reason IS NOT NULL
 -- Example: bob moves from station 1 to station 2, which notifies him of a gap although he never expired.
 SELECT n.client, n.station, n.place, n.wall,
     CASE
-        WHEN {{ 'true' if lost or any('lossy_events', 'NOT ' ~ among('slot', cuts)) else 'false' }}
+        WHEN {{ 'true' if lost else 'n.follows_announcement' }}
             {% for slot in gaps_of_day %} OR n.wall > {{ reach.get(slot, 0) }}{% endfor %} THEN 'undecided'
         {% for r in repairs if r.station not in gaps_of_day %}
         WHEN n.wall <= {{ r.wall + margin }} THEN 'undecided'
