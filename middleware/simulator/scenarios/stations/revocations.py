@@ -78,7 +78,11 @@ def _has_stored_revocation(station: StationNode, host: HostNode) -> bool:
 
 
 class _Pass:
-    """The wait until no station needs a revoked host. It begins again with a new core or new members."""
+    """The wait until no station needs a revoked host.
+
+    Like the service's pass, it begins again with a new core or new members, or if the host turns out to be needed. The
+    entry that ends that need must also be delivered everywhere.
+    """
 
     def __init__(self, host: HostNode) -> None:
         self.host = host
@@ -88,6 +92,8 @@ class _Pass:
 
     def step(self, members: tuple[int, ...], core: StationCore) -> None:
         if self._barrier is None or self._begun_with != (core, members):
-            self._begun_with, self._barrier = (core, members), core.begin_barrier()
+            self._begun_with = (core, members)
+            self._barrier = core.begin_barrier() if core.unneeded_hosts([self.host.number]) else None
         elif self._barrier.has_passed():
             self.is_complete = bool(core.unneeded_hosts([self.host.number]))
+            self._barrier = None
