@@ -4,6 +4,17 @@
 -- session's base covers or that precedes the message in the station's order. A message on a member of a family
 -- is checked twice, by the changes on the member and by those on the wildcard, and either subscription suffices.
 
+-- table carried_aliases if any('subscribed_events')
+-- One row for each further entry (`id`) of a carried SUB that was resent, with the `lowest` of its ids. The state has one
+-- SUB for each client and topic, with a `subscribed` event for each of its entries, because an end may name any of them.
+SELECT *
+FROM (
+    SELECT c.client, s.topic, {{ id('s.slot', 's.n') }} AS id,
+        min({{ id('s.slot', 's.n') }}) OVER (PARTITION BY c.client, s.topic) AS lowest
+    FROM {{ ref('subscribed_events') }} s JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
+    WHERE s.seg = 0)
+WHERE id > lowest
+
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- One row for each change of a subscription that the logs or the carried state show, by client and topic. `change` is
 -- the id of its message and `number` the client's sequence number. Station # ordered it at position# and wall#.
@@ -45,6 +56,9 @@ WITH sources AS (
         {% endfor %}
     FROM {{ ref('subscribed_events') }} s
     JOIN {{ ref('clients') }} c ON c.host = s.host AND c.incarnation = s.incarnation
+    {% if any('carried_aliases') %}
+    ANTI JOIN {{ ref('carried_aliases') }} a ON a.client = c.client AND a.id = {{ id('s.slot', 's.n') }}
+    {% endif %}
     LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
         AND x.client = c.client
     {% if repairs %}
@@ -74,10 +88,18 @@ SELECT DISTINCT topic FROM {{ ref('changes') }} WHERE topic >= {{ FAMILIES_FROM 
 
 -- view change_ids
 -- One row for each log entry (`id`) of each change. A change has several entries if it was resent.
-SELECT client, topic, change, change AS id FROM {{ ref('changes') }}
-{% if any('aliases') %}
+WITH logged AS (
+    SELECT client, topic, change, change AS id FROM {{ ref('changes') }}
+    {% if any('aliases') %}
+    UNION
+    SELECT c.client, c.topic, c.change, a.id
+    FROM {{ ref('changes') }} c JOIN {{ ref('aliases') }} a ON a.message = c.change
+    {% endif %})
+SELECT * FROM logged
+{% if any('carried_aliases') %}
 UNION
-SELECT c.client, c.topic, c.change, a.id FROM {{ ref('changes') }} c JOIN {{ ref('aliases') }} a ON a.message = c.change
+SELECT i.client, i.topic, i.change, a.id
+FROM logged i JOIN {{ ref('carried_aliases') }} a ON a.client = i.client AND a.lowest = i.id
 {% endif %}
 
 -- view cumulative_bases

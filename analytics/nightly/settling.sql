@@ -349,11 +349,10 @@ WHERE NOT c.is_old OR (c.turn = c.last_old AND c.is_sub
     {% endif %})
 
 -- query carried_subscribed if any('needed_changes')
--- One row for each old SUB that the next night needs, as a `subscribed` event.
-SELECT {{ slot_of('change') }} AS station, 0 AS wall, client, topic, {{ slot_of('change') }} AS slot,
-    {{ n_of('change') }} AS n
-FROM {{ ref('needed_changes') }} WHERE is_old
-ORDER BY client, topic
+-- One row for each entry of each old SUB that the next night needs, as a `subscribed` event.
+SELECT {{ slot_of('id') }} AS station, 0 AS wall, client, topic, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n
+FROM {{ ref('needed_changes') }} JOIN {{ ref('change_ids') }} USING (client, topic, change) WHERE is_old
+ORDER BY client, topic, slot, n
 
 -- query carried_ended if any('changes') and (any('logged_ends') or any('subscription_ends'))
 -- One row for each end of a subscription that the next night needs, as an `ended` event. An end is carried as it was
