@@ -78,7 +78,14 @@ WHERE NOT is_within_cut
 -- That is a violation once the origin's log continues for the grace period, information if the origin was lost, and
 -- otherwise undecided. An entry does not count if an earlier day's gap explains it. Nor does it just before midnight,
 -- because the origin may order an entry after its peers do, or its clock may be ahead.
+--
+-- An origin orders its entry only once it knows of a copy, which a partition can delay for days. Its log therefore
+-- continues only while it orders its own entries, or those of a station that has this one (`heard_at`).
 WITH reach AS (SELECT {{ each('max(wall#) AS wall#') }} FROM {{ ref('streams') }}),
+heard AS (
+    SELECT x.id, max(if(t.slot = x.slot OR {{ pick('x.position', 't.slot') }} IS NOT NULL,
+        {{ pick('t.wall', 'x.slot') }}, NULL)) AS heard_at
+    FROM {{ ref('entries') }} x CROSS JOIN {{ ref('streams') }} t WHERE NOT x.has_origin GROUP BY x.id),
 graded AS (
     SELECT x.slot, x.id, x.wall,
         CASE
@@ -86,13 +93,13 @@ graded AS (
             WHEN {{ among('x.slot', gaps_of_day) }} THEN 'undecided'
             WHEN {{ in_gap('x.slot', 'x.sent_at') }} THEN NULL
             WHEN greatest(x.hlc, x.wall) >= {{ margin_start }} THEN NULL
-            WHEN greatest(x.hlc, x.wall) + {{ grace }} < {{ pick('r.wall', 'x.slot') }} THEN 'violation'
+            WHEN greatest(x.hlc, x.wall) + {{ grace }} < h.heard_at THEN 'violation'
             ELSE 'undecided'
         END AS severity
-    FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot CROSS JOIN reach r
-    WHERE NOT x.has_origin
-        AND coalesce(x.n > t.lowest_own, {{ among('x.slot', gaps_of_day) }}
-            OR {{ pick('r.wall', 'x.slot') }} IS NOT NULL))
+    FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot
+    JOIN heard h ON h.id = x.id CROSS JOIN reach r
+    WHERE coalesce(x.n > t.lowest_own, {{ among('x.slot', gaps_of_day) }}
+        OR {{ pick('r.wall', 'x.slot') }} IS NOT NULL))
 SELECT slot AS station, severity, min(id) AS message, min_by(wall, id) AS wall, count(*) AS count,
     if(count(*) > 1, concat(' and ', count(*) - 1, ' more'), '') AS more
 FROM graded
