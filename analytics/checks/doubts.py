@@ -14,6 +14,7 @@ from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.model.days import day_of
 from roamcast.analytics.model.doubts import BELOW_WINDOW, EARLIER, FORGOTTEN_HOST, Doubt, awaited_stations
+from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
 from roamcast.analytics.model.tables import UNDECIDED
@@ -33,16 +34,21 @@ _DERIVED_NIGHTLY = (*_CHECKED_ELSEWHERE, "session_unknown", "subscription_unknow
 
 _COPIED = ("station", "first_segment", "epoch", "last_unknown", "next_position", "restated_at")
 _SCHEMA = pa.schema(
-    [(name, pa.int64()) for name in ("doubt", "client", "gap_end", *_COPIED)]
+    [(name, pa.int64()) for name in ("doubt", "client", "gap_start", "gap_end", *_COPIED)]
     + [("cause", pa.string()), ("affects_day", pa.bool_())]
 )
 
 
-def with_host_doubts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster, options: Options) -> list[Doubt]:
+def with_host_doubts(
+    workspace: Workspace, gaps: Sequence[Doubt], files: Iterable[SegmentFile], roster: Roster, options: Options
+) -> list[Doubt]:
     """Define the relation `doubts`, and return the gaps together with all doubts about hosts."""
     clients = {client: number for number, client in enumerate(roster.clients)}
     known = [*gaps, *(old for old in options.doubts if old.is_final and (old.host, old.incarnation) in clients)]
     ends = {(gap.station, gap.first_segment): gap.until for gap in gaps}
+    starts = {
+        (file.station, file.header["seq"] + 1): file.closed for file in files if file.station and file.status == OK
+    }
 
     def gap_end(doubt: Doubt) -> int:
         return ends.get((doubt.station, doubt.first_segment), options.since) if doubt.host else doubt.until
@@ -52,6 +58,7 @@ def with_host_doubts(workspace: Workspace, gaps: Sequence[Doubt], roster: Roster
         | {
             "doubt": number,
             "client": clients.get((doubt.host, doubt.incarnation)),
+            "gap_start": starts.get((doubt.station, doubt.first_segment), 0),
             "gap_end": gap_end(doubt),
         }
         for number, doubt in enumerate(known)

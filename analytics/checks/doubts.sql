@@ -5,7 +5,7 @@
 
 -- view log_gaps
 -- One row for each gap in a station's log. Only a message that was sent up to `horizon` can have been delivered in the
--- gap. That is the gap's end plus a margin for the differences between clocks.
+-- gap. That is the gap's end plus a margin for the differences between clocks. `gap_start` is 0 if it is unknown.
 SELECT *, least(gap_end, {{ NEVER - margin }}) + {{ margin }} AS horizon, cause = 'log_lost' AS is_lost
 FROM {{ ref('doubts') }} WHERE client IS NULL
 
@@ -13,7 +13,7 @@ FROM {{ ref('doubts') }} WHERE client IS NULL
 -- One row for each session whose predecessor is in no log or belongs to an earlier incarnation, and each gap that may
 -- hide that predecessor. The hidden session can have delivered messages that were sent up to `horizon`. If the gap's
 -- station is still running, that session may have gone on after the gap, until the next restatement. No session
--- precedes its host's ENROL entry.
+-- precedes its host's ENROL entry, and no gap hides the predecessor of a session that began before it.
 WITH breaks AS (
     SELECT s.session, s.client, s.epoch, s.previous_epoch, s.wall, coalesce(max(p.wall), min(e.sent_at)) AS last_known
     FROM {{ ref('logged_sessions') }} s
@@ -31,7 +31,8 @@ SELECT b.session, b.client, b.epoch, b.wall, g.doubt, g.station, g.affects_day,
         WHEN g.restated_at > 0 THEN greatest(g.horizon, g.restated_at + {{ margin }})
         ELSE {{ NEVER }}
     END AS horizon
-FROM breaks b JOIN {{ ref('log_gaps') }} g ON coalesce(b.last_known, 0) <= g.horizon
+FROM breaks b JOIN {{ ref('log_gaps') }} g
+    ON coalesce(b.last_known, 0) <= g.horizon AND b.wall + {{ margin }} >= g.gap_start
 
 -- table sessions_crossing_gaps if any('doubts')
 -- One row for each session that acknowledged positions during the day which may lie in or before a gap in its station's

@@ -45,7 +45,7 @@ def run_all_checks(
     checks = [step for step in all_steps() if step.kind == "check"]
 
     about_logs, gaps = _check_logs(workspace, loaded, roster, options)
-    doubts = with_host_doubts(workspace, gaps, roster, options)
+    doubts = with_host_doubts(workspace, gaps, loaded.segments, roster, options)
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
