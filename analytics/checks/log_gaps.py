@@ -148,7 +148,9 @@ class _Log:
             return None
         first = self._first_segment(findings)
         is_new = not listed and self.slot not in self.options.before.ended and declared >= self.begin
-        is_of_day = is_new or declared >= self.options.since
+        # The loss may itself be in a gap. The night of that day has then reported that this log ends early.
+        was_reported = declared < self.options.unaudited_from and any(gap.first_segment == first for gap in self.listed)
+        is_of_day = (is_new and not was_reported) or declared >= self.options.since
         ends_early = bool(self.options.until) and self._ends_before(declared)
         affects_day = is_of_day and (bool(findings) or ends_early)
         is_certain = any(row["kind"] in _OF_SEGMENTS for row in findings)
