@@ -20,10 +20,11 @@ GROUP BY client
 -- that began this one's line: the host's first, or the latest that began with the notice of a gap.
 --
 -- JOIN entries give the order, but such an entry may be settled, abandoned or not ordered yet. An incarnation without
--- one follows those that began before it, by the stations' clocks.
+-- one follows those that began before it, by the stations' clocks. A session that the host never saw is no good
+-- evidence of that, because a station that was cut off can answer a HELLO much later.
 WITH session_spans AS (
-    SELECT client, min(session) AS first_session, min_by(wall, session) AS first_wall,
-        min_by(gap, session) AS first_gap,
+    SELECT client, min(session) AS first_session, min_by(gap, session) AS first_gap,
+        coalesce(min_by(wall, if(seen, session, NULL)), min_by(wall, session)) AS first_wall,
         max_by(wall, session) AS last_wall
     FROM {{ ref('logged_sessions') }} GROUP BY client),
 known AS (
