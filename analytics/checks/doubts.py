@@ -194,10 +194,10 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
     if finding["kind"] == "missing":  # `doubtful_messages` has what a gap explains once its extent is certain
         is_open = doubt.affects_day and doubt.is_awaited and doubt.station in open_logs
         return is_in_time and (doubt.cause in _CHECKED_ELSEWHERE or is_open)
+    # An earlier day's doubt ends with the host's next acknowledgement, so the later ones need no margin.
+    is_unended = doubt.affects_day or finding.get("wall", 0) <= doubt.until
     if finding["kind"] in SHORT_COUNTS:
-        # An earlier day's doubt ends with the host's next acknowledgement, so later stretches need no margin.
-        is_open = doubt.affects_day or finding["wall"] <= doubt.until
-        return is_open and doubt.cause not in (BELOW_WINDOW, "journal_ahead")
-    if finding["kind"] == "claim_not_given" and doubt.cause == BELOW_WINDOW:
-        return doubt.affects_day  # the claim itself is of an entry that the night has
+        return is_unended and doubt.cause not in (BELOW_WINDOW, "journal_ahead")
+    if finding["kind"] == "claim_not_given":  # the claim itself is of an entry that the night has
+        return doubt.affects_day if doubt.cause == BELOW_WINDOW else is_unended
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)

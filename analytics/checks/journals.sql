@@ -6,7 +6,7 @@
 -- is undecided if the journal ends before that delivery, or if the body is lost and the host has yet to be notified.
 -- Example: bob acknowledges ada's m1, m2 and m3 at station 1, and his journal has only m1 and m3.
 SELECT client, station, id AS message, place, wall,
-    if(is_after_journal OR lacks_body, 'undecided', 'violation') AS severity,
+    if(is_after_journal OR may_lack_body, 'undecided', 'violation') AS severity,
     if(is_after_journal, ', which ends before', '') AS remark
 FROM {{ ref('journal_claims') }}
 WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal OR is_in_hole OR is_withheld)

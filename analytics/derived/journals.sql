@@ -130,7 +130,8 @@ WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) A
     GROUP BY client, message)
 SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
     c.place > j.last_place AS is_after_journal,
-    {{ 'b.id IS NOT NULL' if any('body_lost_events') else 'false' }} AS lacks_body,
+    {{ 'b.id IS NOT NULL' if any('body_lost_events') else 'false' }}
+        {% if lost and gap_ends %}OR {{ may_hide_lost_body('c.station', 'x') }}{% endif %} AS may_lack_body,
     g.log IS NULL AND c.acked AND h.client IS NOT NULL AS is_in_hole,
     g.log IS NULL AND coalesce(
         (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))

@@ -57,8 +57,7 @@ LEFT JOIN {{ ref('aliases') }} a ON a.id = c.id AND a.is_contested
 LEFT JOIN {{ ref('lost_bodies') }} b ON b.station = c.station AND b.id = c.id AND b.client = c.client
 {% endif %}
 {% if lost and gap_ends %}
-LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND x.kind = {{ Kind.MAIL }} AND {{ among('x.slot', lost) }}
-    AND {{ in_gap('c.station', 'x.sent_at') }}
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND {{ may_hide_lost_body('c.station', 'x') }}
 {% endif %}
 LEFT JOIN (
     SELECT DISTINCT client, message

@@ -151,6 +151,11 @@
 {#- Whether the log of `station` may lack something from `time` on. -#}
 {% macro in_gap(station, time) %}({{ time }} <= {{ lookup(station, gap_ends, -1) }}){% endmacro %}
 
+{#- Whether a gap in the log of `station` may hide that the body of the entry `x` was lost with its origin. -#}
+{% macro may_hide_lost_body(station, x) -%}
+    ({{ x }}.kind = {{ Kind.MAIL }} AND {{ among(x ~ '.slot', lost) }} AND {{ in_gap(station, x ~ '.sent_at') }})
+{%- endmacro %}
+
 {#- The severity of a finding that rests on the logs of the given stations from `time` on. It is `otherwise` if they are
     complete, and 'earlier', which is not reported, if an earlier day's gap explains it. -#}
 {% macro severity_of(time) -%}

@@ -16,7 +16,7 @@ from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
-from tests.unit.analytics.night_series import nights
+from tests.unit.analytics.night_series import nights, without
 from tests.unit.analytics.reports import about
 from tests.unit.middleware.failover.operations import lose
 
@@ -31,9 +31,9 @@ def skip_with_notice(world: CountingWorld) -> None:
     world.attach(A, 1, gap=True)
 
 
-def unexplained(world: CountingWorld, without: Sequence[tuple[int, int]] = ()) -> list[list[str]]:
+def unexplained(world: CountingWorld, missing: Sequence[tuple[int, int]] = ()) -> list[list[str]]:
     """Return the severities of each night's unexplained notices."""
-    findings = (night.report.findings.to_pylist() for night in world.nights(without=without))
+    findings = (night.report.findings.to_pylist() for night in world.nights(without=missing))
     return [[row["severity"] for row in rows if row["kind"] == "gap_unexplained"] for rows in findings]
 
 
@@ -173,7 +173,7 @@ def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> No
     world.log(1, "ack", *opening)
     world.traffic(A, B, C)
     world.next_day()
-    assert unexplained(world, without=[(2, 1)]) == [[], [], [], ["undecided"], []]
+    assert unexplained(world, missing=[(2, 1)]) == [[], [], [], ["undecided"], []]
 
 
 @pytest.mark.full
@@ -185,21 +185,25 @@ def test_a_notice_is_not_judged_again_when_the_audit_gives_up_a_missing_segment(
     for _ in range(10):
         world.traffic(A, B, C)
         world.next_day()
-    assert unexplained(world, without=[(2, 1)]) == [[], ["undecided"], *[[]] * 10]
+    assert unexplained(world, missing=[(2, 1)]) == [[], ["undecided"], *[[]] * 10]
 
 
-@pytest.mark.parametrize(("without", "severity"), [([(1, 1)], "undecided"), ([], "violation")])
-def test_a_missing_segment_may_hide_that_a_body_was_lost(without, severity) -> None:
+@pytest.mark.parametrize(("missing", "severity"), [([(1, 2)], "undecided"), ([], "violation")])
+def test_a_missing_segment_may_hide_that_a_body_was_lost(missing, severity) -> None:
     world = CountingWorld()
-    three_messages(world)
+    *_, direct = three_messages(world)
     world.log(1, "closed", 2, LOST, world.vector[1][2])
     for _ in range(3):
         world.next_day(stations=(1,))
         world.logs[1][-1][2][2] = [2, LOST, world.vector[1][2]]
     world.attach(A, 1, gap=True)
     world.ack(A, lambda entries: entries[:2])
-    findings = world.nights(without=without)[-1].report.findings.to_pylist()
-    assert [row["severity"] for row in findings if row["kind"] == "not_sent"] == [severity]
+    world.journal[A] = [row for row in world.journal[A] if tuple(row[2][2:4]) != direct]
+    world.send(C)
+    world.ack(A)
+    night = nights(without(world.days(4, journals=(A,)), *missing), range(4))[-1]
+    found = {(row["kind"], row["severity"]) for row in of_severity(night.report, "violation", "undecided")}
+    assert found >= {("not_sent", severity), ("claim_not_given", severity)}
 
 
 def test_a_restarted_agent_may_receive_again_what_it_had_not_acknowledged_at_the_notice() -> None:
