@@ -117,12 +117,13 @@ differences AS (
     WHERE x.ended = 0 AND h.client IS NOT NULL AND h.what = {{ ENROLLED }} AND h.epoch >= coalesce(oldest.epoch, 0)
     {% endif %}
     UNION ALL
+    -- A gap of the day at the host's enrolling station explains this, and has its own findings.
     SELECT h.station, h.wall, NULL, NULL, NULL,
         concat('has host ', coalesce(n.name, concat('#', h.host)), ', whose enrolment no log shows')
     FROM hosts h ANTI JOIN histories k ON k.host = h.host
     ANTI JOIN {{ ref('member_events') }} m ON m.host = h.host
     LEFT JOIN {{ ref('host_events') }} n ON n.host = h.host AND n.file = h.file
-    WHERE h.what = {{ ENROLLED }})
+    WHERE h.what = {{ ENROLLED }} AND NOT {{ among('shiftright(h.host, 32)', gaps_of_day) }})
 SELECT d.station, d.client, d.message, min(d.wall) AS wall,
     if(d.client IS NULL, d.text, replace(d.text, '%', concat('host ', c.name))) AS difference
     , CASE
