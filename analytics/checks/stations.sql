@@ -82,7 +82,7 @@ WHERE NOT is_within_cut
 -- An origin orders its entry only once it knows of a copy, which a partition can delay for days. Its log therefore
 -- continues only while it orders its own entries, or those of a station that has this one (`heard_at`).
 WITH reach AS (SELECT {{ each('max(wall#) AS wall#') }} FROM {{ ref('streams') }}),
-heard AS (
+contacts AS (
     SELECT x.id, max(if(t.slot = x.slot OR {{ pick('x.position', 't.slot') }} IS NOT NULL,
         {{ pick('t.wall', 'x.slot') }}, NULL)) AS heard_at
     FROM {{ ref('entries') }} x CROSS JOIN {{ ref('streams') }} t WHERE NOT x.has_origin GROUP BY x.id),
@@ -97,7 +97,7 @@ graded AS (
             ELSE 'undecided'
         END AS severity
     FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot
-    JOIN heard h ON h.id = x.id CROSS JOIN reach r
+    JOIN contacts h ON h.id = x.id CROSS JOIN reach r
     WHERE coalesce(x.n > t.lowest_own, {{ among('x.slot', gaps_of_day) }}
         OR {{ pick('r.wall', 'x.slot') }} IS NOT NULL))
 SELECT slot AS station, severity, min(id) AS message, min_by(wall, id) AS wall, count(*) AS count,
