@@ -406,7 +406,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- were discarded during that absence, or is null if an earlier version has not counted them.
 --
 -- - An expiry explains one absence. If bob expires on Monday and acknowledges a new session on Tuesday, it does not
---   explain a notice on Friday.
+--   explain a notice on Friday. A session that begins at another station within the margin does not use it up: the
+--   log does not name the entry that publishes the expiry, so the session's base may end just before that entry.
 -- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
 --   the notice to the new one.
 -- - The notices of a loss precede its `closed` event, and a `lossy` event announces them (`follows_announcement`). A
@@ -431,7 +432,8 @@ after_expiry AS (
     FROM {{ ref('logged_sessions') }} s
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what <> {{ ENROLLED }}
     ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch < s.epoch AND p.reported > 0
-        AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
+        AND p.wall > m.wall + if(p.station = m.station, 0, {{ margin }})
+        AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
     {% if any('carried_last_acks') %}
     -- The last acknowledgement stands in for a session that is no longer carried. It says nothing about a notice of an
     -- earlier day, because the session before that notice may have been running when another station expired the host.
@@ -518,5 +520,5 @@ JOIN (
     SELECT client, count(DISTINCT epoch) <= max(epoch) - min(epoch) AS has_unlogged_attempts
     FROM {{ ref('logged_sessions') }} GROUP BY client) a ON a.client = n.client
 ANTI JOIN (SELECT client, epoch FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
-    WHERE seg = 0) k ON k.client = n.client AND k.epoch = n.place AND n.wall < {{ unaudited_from - margin }}
+    WHERE seg = 0) k ON k.client = n.client AND k.epoch = n.place AND n.wall < {{ settled_until }}
 WHERE n.reason IS NULL AND n.wall < {{ margin_start }}

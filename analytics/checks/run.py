@@ -67,6 +67,7 @@ def _period(workspace: Workspace, options: Options) -> Period:
         salt=secrets.randbits(62),
         since=options.since,
         unaudited_from=options.unaudited_from,
+        settled_until=options.settled_until,
         until=options.until,
         margin_start=options.until - options.margin if options.until else NEVER,
         margin=options.margin,

@@ -17,6 +17,7 @@ class Period(Phase):
 
     since: int
     unaudited_from: int
+    settled_until: int
     until: int
     margin: int
     grace: int

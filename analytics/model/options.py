@@ -75,6 +75,8 @@ class Options:
     """The end of the period, or 0 for none."""
     audited_until: int = 0
     """The end of the day whose state is carried, or 0 for none."""
+    settled_until: int = 0
+    """The time before which earlier nights have settled everything. A night that waits for logs does not advance it."""
     margin: int = MARGIN
     """The time before `until` in which an entry need not be in its origin's log yet."""
     grace: int = GRACE

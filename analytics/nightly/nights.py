@@ -152,6 +152,7 @@ def _check_day(source: Source, day: str, carried: CarriedState, margin: int, gra
         since=since,
         until=until,
         audited_until=span(carried.day)[1] if carried.day else 0,
+        settled_until=carried.cutoff,
         margin=margin,
         grace=grace,
         before=replace(carried.before(), followed=_followed(loaded.later, is_verified=source.keys is not None)),
@@ -183,7 +184,7 @@ def key_of(finding: Mapping[str, Any]) -> str:
     """Return what identifies a finding across nights."""
     names = ("kind", "severity", "host", "slot", "n", "other_slot", "other_n")
     where = 0 if finding["host"] or finding["kind"] == "facts_differ" else finding["station"]
-    session = [finding["place"]] if finding["kind"] == "gap_unexplained" else []
+    session = [finding["place"], finding["wall"]] if finding["kind"] == "gap_unexplained" else []
     return _digest([where, *(finding[name] for name in names), *session])
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from roamcast.analytics.model.days import DAY
+from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
@@ -18,6 +19,7 @@ from tests.unit.analytics.counting_world import CountingWorld, three_messages
 from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
 from tests.unit.analytics.night_series import nights, without
 from tests.unit.analytics.reports import about
+from tests.unit.analytics.topic_world import attached_world, reinstall
 from tests.unit.middleware.failover.operations import lose
 
 HEIR, LOST = 1, 0
@@ -35,6 +37,10 @@ def unexplained(world: CountingWorld, missing: Sequence[tuple[int, int]] = ()) -
     """Return the severities of each night's unexplained notices."""
     findings = (night.report.findings.to_pylist() for night in world.nights(without=missing))
     return [[row["severity"] for row in rows if row["kind"] == "gap_unexplained"] for rows in findings]
+
+
+def violations(night: Night) -> list[object]:
+    return [row["kind"] for row in of_severity(night.report, "violation")]
 
 
 def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
@@ -162,6 +168,41 @@ def test_a_second_notice_without_a_cause_is_reported_if_it_comes_just_before_mid
         world.next_day()
         world.traffic(A, B, C)
     assert unexplained(world) == [["violation"], *[[]] * (days - 1), ["violation"], []]
+
+
+def test_a_notice_before_midnight_is_reported_once_late_logs_have_arrived() -> None:
+    world = CountingWorld()
+    world.now += DAY - world.now % DAY - 300 * SECOND
+    skip_with_notice(world)
+    for _ in range(3):
+        world.next_day()
+        world.traffic(A, B, C)
+    segments = world.days(4)
+    waiting = nights(without(segments, (1, 2), (1, 3), (1, 4)), range(2))[-1]
+    complete, following = nights(segments, [2, 3], waiting.state)
+    assert [night.report.verdict for night in (waiting, complete, following)] == ["undecided", "violated", "clean"]
+    assert violations(complete) == ["gap_unexplained"]
+
+
+def test_a_new_devices_notice_is_reported_although_the_old_one_had_one_in_the_same_session(monkeypatch) -> None:
+    world = attached_world()
+
+    def skip() -> None:
+        world.send(C, to=B)
+        world.replicate()
+        world.base[B] = list(world.vector[2])
+        world.attach(B, 2, gap=True)
+        world.ack(B)
+
+    skip()
+    world.now += DAY
+    reinstall(world, monkeypatch, list(world.vector[2]))
+    world.ack(B)
+    skip()
+    world.send(C)
+    world.deliver_all()
+    found = [violations(night) for night in nights(world.days(3), range(3))]
+    assert found == [["gap_unexplained"], ["gap_unexplained"], []]
 
 
 def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> None:
