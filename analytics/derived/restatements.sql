@@ -144,6 +144,7 @@ WHERE s.confirmed <> 0
 -- One row for each host whose expiry or departure a gap may hide although the repair does not show it. A station logs
 -- either when it decides it, but restates it only once the entry that publishes it is ordered. The row is from the
 -- first restatement that shows it. Those after the first one that has all such entries of the gap are not believed.
+-- The host may also have moved to that station in the gap, so that only the later restatement names it as its home.
 WITH in_transit AS (
     SELECT r.station, r.wall, max(x.n) AS n
     FROM {{ ref('restatements') }} r
@@ -152,11 +153,11 @@ WITH in_transit AS (
         AND x.kind IN ({{ Kind.LEAVE }}, {{ Kind.PROGRESS }})
     GROUP BY r.station, r.wall),
 later AS (
-    SELECT h.*, h.what > k.what OR h.life > k.life AS has_ended,
+    SELECT h.*, (h.what > k.what OR h.life > k.life) AND (t.station IN (k.home, h.home) OR k.epoch = 0) AS has_ended,
         min(if({{ pick('h.delivered', 't.station') }} >= t.n, h.wall, {{ NEVER }}))
             OVER (PARTITION BY h.host, t.station) AS all_ordered_at
     FROM {{ ref('repaired_hosts') }} k
-    JOIN in_transit t ON t.station = k.home OR k.epoch = 0
+    CROSS JOIN in_transit t
     JOIN {{ ref('restated_hosts') }} h ON h.host = k.host AND h.wall >= t.wall
     WHERE k.turn = 1)
 SELECT *

@@ -61,10 +61,9 @@ WHERE r.number > 0
 
 -- query settled_last_acks
 -- One row for each client and origin, with the highest settled entry that the client has explicitly acknowledged, and
--- the last session in which it acknowledged one. Later nights find a base that is too low by these. Resent messages are
--- left out, because a base may cover such a message by another of its entries.
+-- the last session in which it acknowledged one. Later nights find a base that is too low by these.
 SELECT client, {{ slot_of('id') }} AS slot, max({{ n_of('id') }}) AS n, max(epoch) AS epoch
-FROM {{ ref('claims') }} {% if any('aliases') %}ANTI JOIN {{ ref('aliases') }} USING (id){% endif %}
+FROM {{ ref('claims') }}
 WHERE reported AND message IS NOT NULL AND {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}
 GROUP BY client, {{ slot_of('id') }}
 
@@ -165,6 +164,7 @@ WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
 -- query next_repeaters if any('mismatched_messages') and any('client_starts', 'turn > line')
 -- One row for each new incarnation that has yet to pass messages which an earlier incarnation has acknowledged and
 -- which are now settled. It may receive them again, but no backlog has them, so the next night gets a doubt about it.
+-- Only the stations' logs count here, because a station reports later what only the journal shows so far.
 --
 -- Only this step finds the following history. On Monday, bob's old phone acknowledges m, and his new phone begins
 -- before m but goes offline. The night settles m. On Tuesday the new phone continues, and `repeating_clients` takes its
@@ -175,9 +175,9 @@ SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message
 SEMI JOIN {{ ref('client_starts') }} l ON l.client = b.client AND l.is_active
 JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} GROUP BY client, slot) s
     ON s.client = b.client AND s.slot = {{ slot_of('b.message') }}
-LEFT JOIN (SELECT client, slot, max(passed) AS passed FROM {{ ref('host_progress') }} GROUP BY client, slot) p
+LEFT JOIN (SELECT client, slot, max(claimed) AS claimed FROM {{ ref('host_progress') }} GROUP BY client, slot) p
     ON p.client = s.client AND p.slot = s.slot
-WHERE b.acks = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.passed)
+WHERE b.claimed = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.claimed)
     AND {{ n_of('b.message') }} < {{ lookup('s.slot', settled, 0) }}
 ORDER BY b.client
 
