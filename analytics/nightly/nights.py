@@ -35,7 +35,7 @@ from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Op
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.nightly.carried import CarriedState, Log
 from roamcast.analytics.nightly.forgetting import without_forgotten_hosts
-from roamcast.analytics.nightly.overtaking import backlog_order_findings
+from roamcast.analytics.nightly.overtaking import backlog_order_findings, without_decided
 from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
 _RECURRING = ("discontinuity", "restatement_differs", "base_too_low", *SHORT_COUNTS)
@@ -126,7 +126,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
         report, lambda first: _check_day(source, day, source.state_before(first), margin, grace)
     )
     more = tables.findings([*late, *_about_state(report, carried, day), *_repair_findings(report, source.state_before)])
-    findings = [*report.findings.to_pylist(), *more.to_pylist()]
+    findings = without_decided([*report.findings.to_pylist(), *more.to_pylist()])
     keys = [key_of(row) for row in findings]
     folded = _folded_keys(report)
     fresh = [

@@ -6,13 +6,13 @@ it are in settled segments, so a night with a suspect reads those again.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
 
 from roamcast.analytics.checks.report import Report
-from roamcast.analytics.model.tables import UNDECIDED
+from roamcast.analytics.model.tables import UNDECIDED, VIOLATION
 
 ORDER_KINDS = ("fifo_origin", "fifo_sender", "causal", "causal_stamp")
 
@@ -43,6 +43,18 @@ def backlog_order_findings(report: Report, check_from: Callable[[str], Report]) 
         if is_incomplete or name in unverified or row["n"] < wider.options.floor.get(row["slot"], 0):
             undecided.setdefault(row["client"], _undecided(row, name, first_day, report.options.since))
     return [*found, *undecided.values()]
+
+
+def without_decided(findings: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the findings, except the doubts about a message of which a violation proves that a host got it late."""
+    proved = (row for row in findings if row["kind"] in ORDER_KINDS and row["severity"] == VIOLATION and row["host"])
+    late = {(row["host"], row["slot"], row["n"]) for row in proved}
+
+    def is_decided(row: dict[str, Any]) -> bool:
+        is_doubt = row["severity"] == UNDECIDED and row["kind"] in (*ORDER_KINDS, "below_window")
+        return is_doubt and (row["host"], row["slot"], row["n"]) in late
+
+    return [row for row in findings if not is_decided(row)]
 
 
 def _undecided(suspect: dict[str, Any], name: str, first_day: str, wall: int) -> dict[str, Any]:

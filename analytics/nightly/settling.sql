@@ -90,11 +90,12 @@ WHERE s.seen AND (m.what = {{ LEFT }}
 GROUP BY s.client
 HAVING NOT bool_or(m.what = {{ LEFT }}) AND max(m.wall) >= {{ until - session_retention }}
 
--- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or any('overtaken_expiries') or ((gap_ends or cuts) and any('deciding_sessions'))
+-- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or any('overtaken_expiries') or any('aliases', 'is_contested') or ((gap_ends or cuts) and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has delivered or skipped so
--- far. It omits one that `claim_not_given` has reported as lost, because no station keeps that.
+-- far. It omits one that `claim_not_given` has reported as lost, because no station keeps that. A
+-- contested message is not pending either, but a station that has accepted it delivers it.
 --
 -- Stations may disagree on the order of a topic message and a pending change of the subscription. For example, bob's
 -- UNSUB precedes m at his station, while another station has ordered it after m, or has yet to order it. If he moves
@@ -119,6 +120,22 @@ WITH awaited AS (
     SELECT u.client, u.message
     FROM {{ ref('undelivered') }} u JOIN {{ ref('overtaken_expiries') }} e ON e.client = u.client
     WHERE u.outcome = 'inactive' AND abs(u.wall - e.wall) <= {{ margin }}
+    {% endif %}
+    {% if any('aliases', 'is_contested') %}
+    UNION
+    SELECT a.client, a.message
+    FROM (
+        SELECT l.client, m.message FROM {{ ref('messages') }} m CROSS JOIN {{ ref('client_starts') }} l
+        WHERE m.is_contested AND (m.scope = {{ TO_ALL }} OR (m.scope = {{ TO_HOST }} AND m.target = l.host))
+            AND {{ n_of('m.message') }} > {{ pick('l.start', slot_of('m.message')) }}
+        {% if any('subscribed_messages') %}
+        UNION ALL
+        SELECT s.client, s.message FROM {{ ref('subscribed_messages') }} s
+        SEMI JOIN {{ ref('messages') }} m ON m.message = s.message AND m.is_contested AND m.scope = {{ TO_TOPIC }}
+        {% endif %}) a
+    SEMI JOIN {{ ref('client_starts') }} l ON l.client = a.client AND l.is_active
+    ANTI JOIN {{ ref('host_progress') }} h
+        ON h.client = a.client AND h.slot = {{ slot_of('a.message') }} AND h.claimed >= {{ n_of('a.message') }}
     {% endif %}
     {% if any('changes') %}
     UNION
@@ -187,13 +204,25 @@ ORDER BY b.client
 SELECT c.host, c.incarnation, b.id
 FROM {{ ref('next_backlog') }} b JOIN {{ ref('clients') }} c ON c.client = b.client ORDER BY b.client, b.id
 
+-- view next_carried_ids
+-- One row for each entry that is in some client's next backlog, and for each settled refusal that contests one. Without
+-- that refusal, the next night would require the message.
+SELECT id FROM {{ ref('next_backlog') }}
+{% if any('aliases', 'is_contested') %}
+UNION ALL
+SELECT r.id
+FROM {{ ref('known_entries') }} x SEMI JOIN {{ ref('next_backlog') }} b ON b.id = x.id
+JOIN {{ ref('known_entries') }} r ON r.client = x.client AND r.number = x.number AND r.kind = {{ Kind.REFUSED }}
+WHERE x.is_contested AND r.n < {{ lookup('r.slot', settled, 0) }}
+{% endif %}
+
 -- query next_entries
--- One row for each entry that is in some client's next backlog, with all that a later night needs in order to check its
--- delivery: its facts, its expiry, its position and time at each station, and its vector timestamp.
+-- One row for each of those entries, with all that a later night needs in order to check its delivery: its facts, its
+-- expiry, its position and time at each station, and its vector timestamp.
 SELECT f.has_origin, f.id, f.wall, {% for fact in FACTS %}f.{{ fact }}, {% endfor %}
     {{ 'x.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires,
     {{ each('f.position#, f.wall#, t.stamp#') }}
-FROM {{ ref('facts') }} f SEMI JOIN {{ ref('next_backlog') }} b ON b.id = f.id
+FROM {{ ref('facts') }} f SEMI JOIN {{ ref('next_carried_ids') }} b ON b.id = f.id
 JOIN {{ ref('known_stamps') }} t ON t.id = f.id
 {% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} x ON x.id = f.id{% endif %}
 ORDER BY f.id
@@ -276,7 +305,7 @@ ORDER BY client, epoch, station
 -- query carried_duplicate if any('duplicate_events') and any('next_backlog')
 -- One row for each entry of the next backlog and each station that marked it as a duplicate, as a `duplicate` event.
 SELECT d.station, min(d.wall) AS wall, min_by(d.position, d.wall) AS position, d.slot, d.n
-FROM {{ ref('duplicate_events') }} d SEMI JOIN {{ ref('next_backlog') }} b ON b.id = {{ id('d.slot', 'd.n') }}
+FROM {{ ref('duplicate_events') }} d SEMI JOIN {{ ref('next_carried_ids') }} b ON b.id = {{ id('d.slot', 'd.n') }}
 GROUP BY d.station, d.slot, d.n
 ORDER BY d.station, d.slot, d.n
 

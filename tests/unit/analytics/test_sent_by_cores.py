@@ -70,14 +70,19 @@ def test_a_contested_message_is_not_kept_for_a_host_of_another_station() -> None
     assert findings(net) == [[]]
 
 
-def test_a_contested_message_that_waits_overnight_is_a_surplus() -> None:
-    net, a, w = subscribed(a=2, w=1)
+@pytest.mark.parametrize(("home", "got"), [(2, ["+t", "contested", "direct"]), (1, ["+t", "direct"])])
+@pytest.mark.parametrize("nights", [1, 3])
+def test_a_contested_message_stays_optional_overnight(home, got, nights) -> None:
+    net, a, w = subscribed(a=home, w=1)
     a.suspend()
     publish_contested(net, w)
-    net.next_day()
+    for _ in range(nights):
+        net.next_day()
     a.move(2)
-    assert a.got == ["+t", "contested"]
-    assert findings(net) == [[], ["sent_extra"]]
+    w.send("direct", "a")
+    net.next_day()
+    assert a.got == got
+    assert findings(net) == [[]] * (nights + 2)
 
 
 @pytest.mark.parametrize(
