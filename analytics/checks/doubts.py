@@ -200,4 +200,6 @@ def _may_explain(doubt: Doubt, finding: Finding, margin: int, open_logs: Sequenc
         return is_unended and doubt.cause not in (BELOW_WINDOW, "journal_ahead")
     if finding["kind"] == "claim_not_given":  # the claim itself is of an entry that the night has
         return doubt.affects_day if doubt.cause == BELOW_WINDOW else is_unended
+    if finding["kind"] == "causal" and doubt.cause == BELOW_WINDOW and doubt.until:
+        return is_in_time  # the day of a run that checks a backlog's order may have begun several nights ago
     return finding["kind"] in RESTS_ON_ABSENCE and (is_in_time or doubt.affects_day)
