@@ -144,7 +144,7 @@ def unchecked_hosts(doubts: Iterable[Doubt], roster: Roster) -> Iterator[Finding
 def downgraded(
     findings: Iterable[Finding], doubts: Iterable[Doubt], roster: Roster, options: Options, intact_until: int
 ) -> Iterator[Finding]:
-    """Yield the findings. One that a doubt may explain is undecided, and is left out if it is of an earlier day.
+    """Yield the findings. One that a doubt may explain is undecided, or left out if both are of an earlier day.
 
     A log that merely ends early explains nothing that was proved before the time `intact_until`.
     """
@@ -162,7 +162,7 @@ def downgraded(
         causes = [doubt for doubt in own if _may_explain(doubt, finding, options.margin, open_logs)]
         if not causes:
             yield finding
-        elif any(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unaudited_from:
+        elif all(map(_is_of_day, causes)) or not 0 < finding.get("wall", 0) < options.unaudited_from:
             yield finding | {"severity": UNDECIDED}
 
 
