@@ -265,7 +265,7 @@ LEFT JOIN host_activity s ON s.host = c.host
 GROUP BY i.client, i.doubt, i.station, i.cause, i.witness, i.epoch, i.affects_day, i.deliveries, i.gap_end
 UNION ALL
 SELECT client, doubt, station, NULL, concat('it may have had a session that the log of station ', station, ' lacks'),
-    epoch, affects_day, 0, wall
+    epoch, affects_day AND wall >= {{ unaudited_from - margin }}, 0, wall
 FROM (
     -- One gap stands for all that could explain a host's sessions, so that the rows do not multiply with the stations.
     SELECT *, row_number() OVER (
