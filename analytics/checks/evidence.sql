@@ -74,9 +74,11 @@ WHERE low.seg <> 1 OR low.wall <> b.wall
 -- check order_short if not floor
 -- says hosts of station {station} have acknowledged its order up to position {place}, but its log ends at {logged}
 -- Finds a lack of evidence: hosts have acknowledged positions beyond the end of their station's logged order. It runs
--- only if no earlier night has settled anything.
+-- only if no earlier night has settled anything. A lost station's gap explains any session there, also an adopted one,
+-- whose time may follow the loss.
 -- Example: bob has acknowledged position 12 at station 1, whose log has entries only up to position 9.
-SELECT {{ severity_of('min(s.wall)', 's.station', otherwise='undecided') }} AS severity,
+{% set began = 'if(' ~ among('s.station', lost) ~ ', 0, min(s.wall))' %}
+SELECT {{ severity_of(began, 's.station', otherwise='undecided') }} AS severity,
     s.station, max(s.reported) AS place, coalesce(max(x.highest), 0) AS logged
 FROM {{ ref('logged_sessions') }} s LEFT JOIN {{ ref('order_extents') }} x ON x.station = s.station
 {% if until and any('clients_moved_at_midnight') %}
