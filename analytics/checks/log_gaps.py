@@ -56,19 +56,26 @@ def find_gaps(findings: Sequence[Finding], loaded: LoadedFiles, roster: Roster, 
 
 
 def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) -> list[Doubt]:
-    """Return the gaps with what the other logs show of their extent. Later nights do not widen a gap."""
+    """Return the gaps with what the other logs show of their extent.
+
+    Later nights do not widen a gap. They look again for its unknown entries that are not settled, because a station
+    that was cut off may have ordered them since.
+    """
     listed = {(gap.station, gap.last_segment) for gap in options.doubts}
+
+    def last_settled(gap: Doubt) -> int:
+        return options.floor.get(gap.station, 1) - 1
 
     def is_unmeasured(gap: Doubt) -> bool:
         has_no_entries = gap.first_segment == 1 and gap.station not in options.floor
-        return gap.cause != LOG_LOST and (
-            gap.affects_day or has_no_entries or (gap.station, gap.last_segment) not in listed
-        )
+        is_open = gap.affects_day or gap.last_unknown > last_settled(gap)
+        return gap.cause != LOG_LOST and (is_open or has_no_entries or (gap.station, gap.last_segment) not in listed)
 
     def widened(gap: Doubt) -> Doubt:
         extent = extents.get((gap.station, gap.restated_at)) or extents[gap.station, 0]
         until = max(gap.until, extent["last_unplaced"] - options.margin) if gap.affects_day else gap.until
-        return replace(gap, until=until, last_unknown=max(gap.last_unknown, extent["last_unknown"]))
+        last_unknown = max(min(gap.last_unknown, last_settled(gap)), extent["last_unknown"])
+        return replace(gap, until=until, last_unknown=last_unknown)
 
     def located(gap: Doubt) -> Doubt:
         if gap.next_position or gap.cause == LOG_LOST or gap.until == NEVER:
