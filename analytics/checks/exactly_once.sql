@@ -145,7 +145,12 @@ sources AS (
     WHERE b.seen AND b.gap AND l.client <> l.ancestor
     UNION ALL
     SELECT client, {{ slot_of('id') }}, epoch, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
-    FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
+    FROM {{ ref('deliveries') }}
+    {% if any('journals') %}
+    -- The notice of a gap counts once a station's log confirms it, and so does what the journal has after that notice.
+    ANTI JOIN (SELECT client, epoch FROM {{ ref('logged_sessions') }} WHERE gap AND NOT seen) n USING (client, epoch)
+    {% endif %}
+    WHERE acked AND message IS NOT NULL
     {% if any('journals') %}
     UNION ALL
     SELECT client, {{ slot_of('id') }}, epoch, 0, {{ n_of('id') }}, 0, 0 FROM {{ ref('journal_claims') }}
