@@ -3,6 +3,12 @@
 -- A message is missing if the host is past it, never acknowledged it and was not notified of a gap. The host is past it
 -- if a base covers it or the host acknowledged a later entry of its origin. Otherwise it is pending.
 
+-- view audience_members
+-- One row for each row of `client_starts` and each audience that needs no subscription: everybody, and its own host.
+SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('client_starts') }}
+UNION ALL
+SELECT *, {{ TO_HOST }}, host FROM {{ ref('client_starts') }}
+
 -- view required_deliveries
 -- One row for each client and each message that it must receive: the broadcasts and direct messages after its starting
 -- point, those in its carried backlog, and what its subscriptions require. A contested message has no row, because some
@@ -10,16 +16,12 @@
 --
 -- No other station can deliver a message beyond the cut of a lost one. It has a row only if a base at the lost station
 -- has marked it as delivered, and neither a spool nor a resent copy explains that.
-WITH audiences AS (
-    SELECT *, {{ TO_ALL }} AS scope, 0 AS target FROM {{ ref('client_starts') }}
-    UNION ALL
-    SELECT *, {{ TO_HOST }}, host FROM {{ ref('client_starts') }}),
-required AS (
+WITH required AS (
     SELECT * FROM {{ ref('messages') }}
     WHERE (is_within_cut OR {{ among(slot_of('message'), lost) }}) AND NOT is_contested),
 addressed AS (
     SELECT a.client, m.message
-    FROM audiences a JOIN required m ON m.scope = a.scope AND m.target = a.target
+    FROM {{ ref('audience_members') }} a JOIN required m ON m.scope = a.scope AND m.target = a.target
     WHERE NOT m.is_backlog AND {{ n_of('m.message') }} > {{ pick('a.start', slot_of('m.message')) }}
     {% if any('carried_pending') %}
     UNION ALL
@@ -145,12 +147,7 @@ sources AS (
     WHERE b.seen AND b.gap AND l.client <> l.ancestor
     UNION ALL
     SELECT client, {{ slot_of('id') }}, epoch, {{ n_of('id') }}, if(station = 0, 0, {{ n_of('id') }}), 0, 0
-    FROM {{ ref('deliveries') }}
-    {% if any('journals') %}
-    -- The notice of a gap counts once a station's log confirms it, and so does what the journal has after that notice.
-    ANTI JOIN (SELECT client, epoch FROM {{ ref('logged_sessions') }} WHERE gap AND NOT seen) n USING (client, epoch)
-    {% endif %}
-    WHERE acked AND message IS NOT NULL
+    FROM {{ ref('deliveries') }} WHERE acked AND message IS NOT NULL
     {% if any('journals') %}
     UNION ALL
     SELECT client, {{ slot_of('id') }}, epoch, 0, {{ n_of('id') }}, 0, 0 FROM {{ ref('journal_claims') }}
@@ -221,6 +218,7 @@ covered AS (
     SELECT u.client, u.message, u.by_journal, u.has_delivery, l.is_active, min(x.hlc) AS hlc, min(x.wall) AS wall,
         bool_or(x.n <= if(u.by_journal, p.claimed, p.passed)) AS is_passed,
         coalesce(bool_or(x.n <= p.claimed), false) AS is_claimed,
+        {{ 'bool_or(x.n <= b.base)' if any('journals') else 'false' }} AS has_unconfirmed_notice,
         min(if(x.n <= p.notice_base, p.notice_epoch, NULL)) < coalesce(
             min(if(x.n <= if(u.by_journal, p.kept_claimed, p.kept) {{ 'AND q.client IS NULL' if any('spools') }},
                 p.notice_epoch, NULL)), {{ NEVER }}) AS is_notified,
@@ -229,6 +227,11 @@ covered AS (
     JOIN {{ ref('client_starts') }} l ON l.client = u.client
     JOIN {{ ref('known_entries') }} x ON x.message = u.message
     LEFT JOIN {{ ref('host_progress') }} p ON p.client = u.client AND p.slot = x.slot
+    {% if any('journals') %}
+    -- A journal may continue after the notice of a gap, although no station's log has confirmed that notice yet.
+    LEFT JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} WHERE gap AND NOT seen GROUP BY ALL) b
+        ON b.client = u.client AND b.slot = x.slot
+    {% endif %}
     {% if any('spools') %}
     -- A base covers its session's spool, but the host has not passed what still waited there when the gap came.
     LEFT JOIN (
@@ -244,6 +247,7 @@ SELECT c.client, c.message, c.by_journal, c.has_delivery, c.is_claimed, c.hlc, c
         WHEN NOT coalesce(c.is_passed, false) {{ 'OR w.client IS NOT NULL' if any('spools') }}
             THEN if(c.is_active, 'pending', 'inactive')
         WHEN c.is_notified THEN 'notified'
+        WHEN c.has_unconfirmed_notice AND NOT c.is_claimed THEN if(c.is_active, 'pending', 'inactive')
         {% if any('clients_moved_at_midnight') %}
         WHEN z.client IS NOT NULL AND (NOT c.is_passed_before_move {{ 'OR y.client IS NOT NULL' if any('spools') }})
             THEN 'pending'
@@ -411,8 +415,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- were discarded during that absence, or is null if an earlier version has not counted them.
 --
 -- - An expiry explains one absence. If bob expires on Monday and acknowledges a new session on Tuesday, it does not
---   explain a notice on Friday. A session that begins at another station within the margin does not use it up: the
---   log does not name the entry that publishes the expiry, so the session's base may end just before that entry.
+--   explain a notice on Friday. The log does not name the entry that publishes an expiry, so a session that begins at
+--   another station within the margin may precede it (`racing`), unless nothing else explains that session's notice.
 -- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
 --   the notice to the new one.
 -- - The notices of a loss precede its `closed` event, and a `lossy` event announces them (`follows_announcement`). A
@@ -432,13 +436,27 @@ inherited AS (
     JOIN {{ ref('members') }} m ON m.client = a.client
     WHERE m.what = {{ EXPIRED }}
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
+racing AS (
+    SELECT p.session, m.station, m.wall
+    FROM {{ ref('logged_sessions') }} p
+    JOIN {{ ref('members') }} m ON m.host = p.host AND m.what = {{ EXPIRED }} AND m.station <> p.station
+        AND p.wall BETWEEN m.wall AND m.wall + {{ margin }}
+    LEFT JOIN {{ ref('logged_sessions') }} b ON b.client = p.client AND b.epoch = p.previous_epoch
+    LEFT JOIN {{ ref('members') }} other ON other.host = p.host AND other.what = {{ EXPIRED }}
+        AND other.wall < m.wall AND other.wall > coalesce(b.wall - {{ margin }}, 0)
+    WHERE NOT p.gap OR other.host IS NOT NULL),
+used_up AS (
+    SELECT p.client, m.station, m.wall, min(p.epoch) AS epoch
+    FROM {{ ref('logged_sessions') }} p
+    JOIN {{ ref('members') }} m ON m.host = p.host AND m.what <> {{ ENROLLED }}
+    ANTI JOIN racing r ON r.session = p.session AND r.station = m.station AND r.wall = m.wall
+    WHERE p.reported > 0 AND p.wall > m.wall AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
+    GROUP BY p.client, m.station, m.wall),
 after_expiry AS (
     SELECT DISTINCT s.session
     FROM {{ ref('logged_sessions') }} s
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what <> {{ ENROLLED }}
-    ANTI JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch < s.epoch AND p.reported > 0
-        AND p.wall > m.wall + if(p.station = m.station, 0, {{ margin }})
-        AND {{ item('p.base', 'm.station') }} > {{ item('m.base', 'm.station') }}
+    ANTI JOIN used_up p ON p.client = s.client AND p.station = m.station AND p.wall = m.wall AND p.epoch < s.epoch
     {% if any('carried_last_acks') %}
     -- The last acknowledgement stands in for a session that is no longer carried. It says nothing about a notice of an
     -- earlier day, because the session before that notice may have been running when another station expired the host.

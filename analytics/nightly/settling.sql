@@ -125,9 +125,9 @@ WITH awaited AS (
     UNION
     SELECT a.client, a.message
     FROM (
-        SELECT l.client, m.message FROM {{ ref('messages') }} m CROSS JOIN {{ ref('client_starts') }} l
-        WHERE m.is_contested AND (m.scope = {{ TO_ALL }} OR (m.scope = {{ TO_HOST }} AND m.target = l.host))
-            AND {{ n_of('m.message') }} > {{ pick('l.start', slot_of('m.message')) }}
+        SELECT l.client, m.message
+        FROM {{ ref('audience_members') }} l JOIN {{ ref('messages') }} m ON m.scope = l.scope AND m.target = l.target
+        WHERE m.is_contested AND {{ n_of('m.message') }} > {{ pick('l.start', slot_of('m.message')) }}
         {% if any('subscribed_messages') %}
         UNION ALL
         SELECT s.client, s.message FROM {{ ref('subscribed_messages') }} s

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.days import DAY, HOUR
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import plain
 from roamcast.analytics.report.page import page
@@ -203,6 +203,41 @@ def test_a_new_devices_notice_is_reported_although_the_old_one_had_one_in_the_sa
     world.deliver_all()
     found = [violations(night) for night in nights(world.days(3), range(3))]
     assert found == [["gap_unexplained"], ["gap_unexplained"], []]
+
+
+@pytest.mark.parametrize("days", [0, 3])
+def test_an_expiry_explains_one_notice_if_the_host_returns_elsewhere_at_once(days) -> None:
+    world = attached_world()
+    world.send(C, to=A)
+    world.replicate()
+    world.log(1, "member", A, INCARNATION[A], EXPIRED, list(world.vector[1]))
+    world.send(C, to=B)
+    for pause in (120 * SECOND, HOUR + days * DAY):
+        world.now += pause
+        world.send(C, to=A)
+        world.replicate()
+        world.base[A] = list(world.vector[2])
+        world.attach(A, 2, gap=True)
+        world.send(C)
+        world.deliver_all()
+    found = [violations(night) for night in nights(world.days(days + 1), range(days + 1))]
+    assert found == [*[[]] * days, ["gap_unexplained"]]
+
+
+def test_an_unconfirmed_notice_excuses_no_later_message_that_the_journal_lacks() -> None:
+    world = attached_world()
+    world.send(C)
+    world.deliver_all()
+    world.attach(A, 1, gap=True)
+    world.logs[1].pop()
+    world.attach(B, 1)
+    world.send(C, to=A)
+    world.send(B, to=A)
+    world.replicate()
+    world.ack(A)
+    world.logs[1].pop()
+    del world.journal[A][-2]
+    assert violations(nights(world.days(2, (A,)), [0])[0]) == ["missing"]
 
 
 def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> None:
