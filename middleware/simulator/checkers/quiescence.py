@@ -56,9 +56,7 @@ def _backlog(group: Group, slot: int, living: Sequence[HostNode]) -> list[str]:
     absent = {host.number for host in group.hosts if not _is_living(host.number, living)} | (
         state.host_states.keys() - {host.number for host in group.hosts}
     )
-    # A host whose ENROL entry was lost with a station gets its state when it first tries to attach, before any entry.
-    unenrolled = {host for host, each in state.host_states.items() if host not in state.hosts and not each.has_expired}
-    absent &= unenrolled | {host for host, entry in state.hosts.items() if not entry.gone}
+    absent = {host for host in absent if host in state.hosts and not state.hosts[host].gone}
     for first, _ in state.backlog.ends():
         is_shared = first.audience >= EVERYBODY
         if not (absent if is_shared else -first.audience in absent):
