@@ -91,7 +91,28 @@ WHERE s.seen AND (m.what = {{ LEFT }}
 GROUP BY s.client
 HAVING NOT bool_or(m.what = {{ LEFT }}) AND max(m.wall) >= {{ until - session_retention }}
 
--- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('expiring_clients') or any('overtaken_expiries') or any('aliases', 'is_contested') or ((gap_ends or cuts) and any('deciding_sessions'))
+-- table awaited_without_session if gap_ends and any('changes')
+-- One row for each subscriber whose sessions are all hidden by a gap, and each message on its topics that follows its
+-- SUB. Such a message is not pending, because only a session's base says which subscriptions apply. For example, bob
+-- subscribes in his first session, whose station is then lost with that part of its log, and he sleeps for a week.
+--
+-- A settled SUB has no position, so a settled message is kept only if it was carried for this client.
+WITH subscriptions AS (
+    SELECT c.*, h.host, h.incarnation, max(c.turn) OVER (PARTITION BY c.client, c.topic) AS last_turn
+    FROM {{ ref('changes') }} c JOIN {{ ref('clients') }} h ON h.client = c.client
+    ANTI JOIN {{ ref('logged_sessions') }} s ON s.host = h.host
+    SEMI JOIN {{ ref('client_starts') }} l ON l.host = h.host AND l.is_active)
+SELECT DISTINCT c.client, m.message
+FROM subscriptions c
+JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.via = c.topic AND m.scope = {{ TO_TOPIC }}
+{% if any('carried_pending') %}
+LEFT JOIN {{ ref('carried_pending') }} o ON o.host = c.host AND o.incarnation = c.incarnation AND o.id = m.message
+{% endif %}
+WHERE c.is_sub AND c.turn = c.last_turn AND m.is_within_cut
+    AND {{ each('coalesce(m.position# > c.position#, true)', ' AND ') }}
+    {{ 'AND (NOT m.is_backlog OR o.id IS NOT NULL)' if any('carried_pending') }}
+
+-- table next_backlog if any('undelivered', "outcome IN ('pending', 'missing')") or any('awaited_without_session') or any('expiring_clients') or any('overtaken_expiries') or any('aliases', 'is_contested') or ((gap_ends or cuts) and any('deciding_sessions'))
 -- One row for each client and each settled entry that it still awaits, which must be carried to the next night. That
 -- includes a topic message whose position at the client's station is hidden by a gap: it is not pending, but another
 -- station may yet deliver it. It also includes a message that only the client's journal has delivered or skipped so
@@ -111,6 +132,10 @@ WITH awaited AS (
         given_up USING (client, message)
     {% endif %}
     WHERE outcome = 'pending' OR (outcome = 'missing' AND NOT is_claimed)
+    {% if any('awaited_without_session') %}
+    UNION
+    SELECT client, message FROM {{ ref('awaited_without_session') }}
+    {% endif %}
     {% if any('expiring_clients') %}
     UNION
     SELECT client, message FROM {{ ref('undelivered') }} SEMI JOIN {{ ref('expiring_clients') }} USING (client)
