@@ -51,6 +51,34 @@ def test_a_loss_on_the_first_day_of_a_late_start_is_found() -> None:
     assert violations(night) == [("missing", "ann"), ("missing", "ann"), ("missing", "cid")]
 
 
+@pytest.mark.parametrize(("vanished", "expected"), [(0, []), (1, [("send_lost", "violation")])])
+def test_a_late_start_calls_no_send_lost_that_a_lagging_station_has_not_restated(vanished: int, expected: list) -> None:
+    """Station 1 lacks two of bob's messages when the logs begin, so the first night settles too low a number."""
+    world = RestatingWorld()
+    world.send(B)
+    world.deliver_all()
+    for _ in range(2):
+        world.send(B, to=B)
+    world.ack(B)
+    world.next_day()
+    world.change(1, "restated_host", {"host": B}, number=1)
+
+    world.next_day(())
+    logged = len(world.logs[1])
+    world.replicate()
+    del world.logs[1][logged:]  # so that no log has the two messages
+    for station in (2, 1):  # once these entries are settled, no later restatement is a repair
+        world._make(station, Kind.PROGRESS, 0, 0, 0, (0, 0), 0)
+    world.replicate()
+
+    world.next_day()
+    world.number[B] += vanished
+    world.send(B)
+    world.replicate()
+    found = [[(row["kind"], row["severity"]) for row in night.report.findings.to_pylist()] for night in world.nights(1)]
+    assert found == [[], [], expected]
+
+
 def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() -> None:
     world = RestatingWorld((A, B))
     world.next_day()
