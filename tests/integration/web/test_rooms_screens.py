@@ -65,6 +65,7 @@ def test_every_frame_of_every_tab_has_each_line_once(rooms, chromium, database):
         app.showed_each_line_once()
 
 
+@pytest.mark.full
 def test_a_line_stays_in_the_field_until_the_device_has_saved_it(rooms, chromium, device):
     ada, room = unique("Ada"), unique("room")
     device(ada).join(room)
@@ -107,6 +108,7 @@ def tap(app: App, selector: str) -> None:
     app.tab.expect("isTapped")
 
 
+@pytest.mark.full
 def test_the_field_never_loses_the_focus_to_a_tap_on_send(rooms, chromium):
     app = App(chromium, rooms.new_origin()).enter(unique("Ada")).join(unique("room"))
     app.tab.call("Emulation.setDeviceMetricsOverride", width=390, height=700, deviceScaleFactor=1, mobile=True)
@@ -123,6 +125,7 @@ def test_the_field_never_loses_the_focus_to_a_tap_on_send(rooms, chromium):
     assert app.tab.run("blurs") == 0
 
 
+@pytest.mark.full
 def test_each_room_keeps_its_draft_until_a_sign_out_in_any_tab(rooms, chromium):
     origin, drafts = rooms.new_origin(), {unique("room"): "private one", unique("room"): "private two"}
     app = App(chromium, origin).enter(unique("Ada"))
