@@ -60,6 +60,14 @@ def test_pages_cited_in_comments_errors_and_alerts_exist(root, texts):
     assert [(name, target) for name, target in cited if not resolves(target, root / "README.md")] == []
 
 
+def test_the_query_of_discarded_messages_warns_that_they_may_have_been_received(texts):
+    """An operator who resends them all would otherwise deliver some twice."""
+    sections = [each for name, text in texts.items() if name.endswith(".md") for each in re.split(r"\n#+ ", text)]
+    queries = [" ".join(each.split()) for each in sections if 'parquet("audit/warehouse/discards")' in each]
+    assert queries
+    assert [each[:40] for each in queries if "may have been received" not in each] == []
+
+
 def hits(texts: dict[str, str], pattern: re.Pattern[str]) -> list[str]:
     return [
         f"{name}:{number} {match.group()}"
