@@ -15,7 +15,7 @@ from benchmarks.releases.versions import CURRENT, RELEASES, Contestant, JetStrea
 from benchmarks.rig.child import Json, ask_all
 from benchmarks.rig.figures import by_figure, with_medians
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.verdict import Verdict
+from benchmarks.rig.verdict import Verdict, summed
 from benchmarks.servers import nats_server
 
 ROUNDS = 9
@@ -164,7 +164,7 @@ def measure(workdir: Path, plan: Plan, names: Sequence[str], rounds: int) -> Jso
 
 def judge(results: Json) -> Verdict:
     """Check that the current code delivered correctly."""
-    return Verdict(total([case["versions"][CURRENT]["faults"] for case in results["cases"].values()]))
+    return Verdict(summed(case["versions"][CURRENT]["faults"] for case in results["cases"].values()))
 
 
 def _contestants(case: Case, versions: Sequence[Version]) -> Sequence[Contestant]:
