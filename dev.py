@@ -350,6 +350,8 @@ def prepare(name: str, options: list[str]) -> None:
         shutil.rmtree(ROOT / "build", ignore_errors=True)  # stale files would get into the wheel and the summary
         if SYSTEM_PACKAGES_FLAG in options or os.environ.get("CI", "").lower() in ("true", "1"):
             install_system_packages()
+            if has_option(options, "--long") or has_option(options, "--release"):
+                debian_packages.provide(debian_packages.NATS_SERVER, report)
 
 
 def command_lines(steps: Sequence[str], options: list[str]) -> list[list[str]]:

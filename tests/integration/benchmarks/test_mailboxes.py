@@ -27,7 +27,8 @@ STEP = {"mailboxes": 10, "ready": 10, "missing": 0, "p99_ms": 999}
 
 
 def synced_nats_server():
-    return nats_server.find_synced() or lacking("nats-server 2.10 or newer", "run `python3 dev.py bench --deployment`")
+    remedy = "as root on Debian, add --install-system-packages to `dev.py test --long`"
+    return nats_server.find_synced() or lacking("nats-server 2.10 or newer", remedy)
 
 
 @pytest.mark.long

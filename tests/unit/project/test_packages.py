@@ -205,3 +205,18 @@ def test_system_packages_are_installed_only_in_ci_or_on_request(ci, options, ins
     dev.prepare("test", ["-e", "unit", *options])
     assert dev.plan_tests(["-e", "unit", *options]).tox_options == ["-e", "unit"]
     assert bool(calls) == installs
+
+
+@pytest.mark.parametrize(
+    ("options", "provided"),
+    [(["--full"], []), (["--long"], ["nats-server"]), (["--release=benchmarks"], ["nats-server"])],
+)
+def test_only_the_long_tier_gets_a_nats_server(options, provided, tmp_path, monkeypatch):
+    programs = []
+    monkeypatch.setattr(dev, "ROOT", tmp_path)
+    monkeypatch.setattr(dev, "install", lambda extras: None)
+    monkeypatch.setattr(dev, "link_typing_root", lambda: None)
+    monkeypatch.setattr(dev, "install_system_packages", lambda: None)
+    monkeypatch.setattr(dev.debian_packages, "provide", lambda program, report: programs.append(program))
+    dev.prepare("test", [*options, dev.SYSTEM_PACKAGES_FLAG])
+    assert programs == provided
