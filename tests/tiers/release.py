@@ -23,10 +23,12 @@ class Part:
 PARTS = {
     "audit": Part(["tests/unit/analytics", "tests/integration/analytics"], ["spark35"]),
     "agents": Part(
-        ["tests/conformance", "tests/integration/kotlin", "tests/integration/web"],
+        ["tests/conformance", "tests/integration/agent", "tests/integration/kotlin", "tests/integration/web"],
         ["agent59", "agent-py313", "agent-py315"],
     ),
-    "benchmarks": Part(["tests/integration/benchmarks", "tests/integration/containers"]),
+    "benchmarks": Part(
+        [f"tests/integration/{name}" for name in ("benchmarks", "containers", "project", "soak")],
+    ),
     "rest": Part([], ["lowest"]),
 }
 
