@@ -4,15 +4,21 @@
 
 -- query lower_cutoff
 -- One row in all, with the lowest hybrid clock below the proposed `cutoff` that cannot be settled, or null. It is the
--- clock of an entry that some station has not ordered, or of a pending resent message that has entries on both sides of
+-- clock of an entry that some station has not ordered, or of an awaited resent message that has entries on both sides of
 -- the cutoff.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
-    {% if any('aliases') and any('undelivered') %}
+    {% if any('aliases') and (any('undelivered') or any('awaited_without_session')) %}
     UNION ALL
     SELECT min(hlc)
-    FROM {{ ref('entries') }} x SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.outcome = 'pending'
+    FROM {{ ref('entries') }} x
+    SEMI JOIN (
+        SELECT message FROM {{ ref('undelivered') }} WHERE outcome = 'pending'
+        {% if any('awaited_without_session') %}
+        UNION ALL
+        SELECT message FROM {{ ref('awaited_without_session') }}
+        {% endif %}) u ON u.message = x.message
     WHERE is_resent AND NOT repeats_settled
     GROUP BY message HAVING max(hlc) >= {{ cutoff }}
     {% endif %})
@@ -92,15 +98,15 @@ GROUP BY s.client
 HAVING NOT bool_or(m.what = {{ LEFT }}) AND max(m.wall) >= {{ until - session_retention }}
 
 -- table awaited_without_session if gap_ends and any('changes')
--- One row for each subscriber whose sessions are all hidden by a gap, and each message on its topics that follows its
--- SUB. Such a message is not pending, because only a session's base says which subscriptions apply. For example, bob
--- subscribes in his first session, whose station is then lost with that part of its log, and he sleeps for a week.
+-- One row for each subscriber that has seen only sessions which a gap hides, and each message on its topics that
+-- follows its SUB. Such a message is not pending, because only a session's base says which subscriptions apply. For
+-- example, bob subscribes in his first session, whose station is then lost with that part of its log, and he sleeps.
 --
 -- A settled SUB has no position, so a settled message is kept only if it was carried for this client.
 WITH subscriptions AS (
     SELECT c.*, h.host, h.incarnation, max(c.turn) OVER (PARTITION BY c.client, c.topic) AS last_turn
     FROM {{ ref('changes') }} c JOIN {{ ref('clients') }} h ON h.client = c.client
-    ANTI JOIN {{ ref('logged_sessions') }} s ON s.host = h.host
+    ANTI JOIN {{ ref('logged_sessions') }} s ON s.host = h.host AND s.seen
     SEMI JOIN {{ ref('client_starts') }} l ON l.host = h.host AND l.is_active)
 SELECT DISTINCT c.client, m.message
 FROM subscriptions c

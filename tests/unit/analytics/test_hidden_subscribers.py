@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from roamcast.analytics.model.days import DAY
+from roamcast.analytics.model.options import Options
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import A, B, C
+from tests.unit.analytics.audit_world import STEP, A, B, C, resume
 from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER, TOPIC
 
@@ -64,3 +66,39 @@ def test_no_message_is_carried_after_the_host_has_unsubscribed() -> None:
     world.ack(C)
     sleep(world, days=2)
     assert carried_topics(world.nights(without=WITHOUT_THE_SESSION)[-1]) == []
+
+
+def test_a_lost_welcome_does_not_drop_the_carried_messages() -> None:
+    world = cid_subscribes()
+    published = sleep(world, days=2)
+    cursor, base = world.acked[C], world.received_vector(C)
+    world.log_session(C, station=2, epoch=2, last_epoch=1, cursor=cursor, base=list(base))
+    published += sleep(world, days=1)
+    world.base[C], world.e[C], world.at[C], world.acked[C] = base, 3, 2, -1
+    world.log_session(C, station=2, epoch=3, last_epoch=1, cursor=cursor, base=list(base))
+    world.ack(C)
+    made = world.nights(without=WITHOUT_THE_SESSION)
+    assert topic_messages_of_cid(made[-1]) == len(published)
+    assert not any(map(violations, made))
+
+
+def test_a_message_that_was_resent_across_the_cutoff_is_not_reported_as_missing() -> None:
+    world = cid_subscribes()
+    published = sleep(world, days=2)
+    world.ack(A)
+    world.now += DAY - world.now % DAY - Options().margin - 3 * STEP
+    first = world.send_on(B, Kind.TOPIC)
+    resume(world, B, 1, world.received_vector(B), world.received_vector(B), alone=True)
+    world.number[B] -= 1
+    second = world.send_on(B, Kind.TOPIC)
+    world.replicate()
+    world.log_duplicate(first, station=1)
+    world.log_duplicate(second, station=2)
+    world.ack(A)
+    world.ack(B)
+    published += [first, *sleep(world, days=1)]
+    world.attach(C, 1)
+    world.ack(C)
+    made = world.nights(without=WITHOUT_THE_SESSION)
+    assert not any(map(violations, made))
+    assert topic_messages_of_cid(made[-1]) == len(published)
