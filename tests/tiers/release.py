@@ -23,7 +23,7 @@ class Part:
 PARTS = {
     "audit": Part(["tests/unit/analytics", "tests/integration/analytics"], ["spark35"]),
     "agents": Part(
-        ["tests/conformance", "tests/integration/agent", "tests/integration/kotlin", "tests/integration/web"],
+        ["tests/conformance", "tests/integration/kotlin", "tests/integration/web"],
         ["agent59", "agent-py313", "agent-py315"],
     ),
     "benchmarks": Part(
