@@ -191,32 +191,33 @@ def test_dev_installs_an_extra_again_only_if_packages_were_removed(tmp_path, mon
     assert targets[3:] == [".[station]"]
 
 
+@pytest.fixture
+def installed(tmp_path, monkeypatch):
+    """Let `dev.prepare` install nothing, and list the programs that it asks for."""
+    programs = []
+    monkeypatch.setattr(dev, "ROOT", tmp_path)
+    monkeypatch.setattr(dev, "install", lambda extras: None)
+    monkeypatch.setattr(dev, "link_typing_root", lambda: None)
+    monkeypatch.setattr(dev, "install_system_packages", lambda: programs.append("system packages"))
+    monkeypatch.setattr(dev.debian_packages, "provide", lambda program, report: programs.append(program))
+    return programs
+
+
 @pytest.mark.parametrize(
     ("ci", "options", "installs"),
     [("", [], False), ("false", [], False), ("true", [], True), ("", [dev.SYSTEM_PACKAGES_FLAG], True)],
 )
-def test_system_packages_are_installed_only_in_ci_or_on_request(ci, options, installs, tmp_path, monkeypatch):
-    calls = []
+def test_system_packages_are_installed_only_in_ci_or_on_request(ci, options, installs, installed, monkeypatch):
     monkeypatch.setenv("CI", ci)
-    monkeypatch.setattr(dev, "ROOT", tmp_path)
-    monkeypatch.setattr(dev, "install", lambda extras: None)
-    monkeypatch.setattr(dev, "link_typing_root", lambda: None)
-    monkeypatch.setattr(dev, "install_system_packages", lambda: calls.append("apt-get"))
     dev.prepare("test", ["-e", "unit", *options])
     assert dev.plan_tests(["-e", "unit", *options]).tox_options == ["-e", "unit"]
-    assert bool(calls) == installs
+    assert bool(installed) == installs
 
 
 @pytest.mark.parametrize(
     ("options", "provided"),
     [(["--full"], []), (["--long"], ["nats-server"]), (["--release=benchmarks"], ["nats-server"])],
 )
-def test_only_the_long_tier_gets_a_nats_server(options, provided, tmp_path, monkeypatch):
-    programs = []
-    monkeypatch.setattr(dev, "ROOT", tmp_path)
-    monkeypatch.setattr(dev, "install", lambda extras: None)
-    monkeypatch.setattr(dev, "link_typing_root", lambda: None)
-    monkeypatch.setattr(dev, "install_system_packages", lambda: None)
-    monkeypatch.setattr(dev.debian_packages, "provide", lambda program, report: programs.append(program))
+def test_only_the_long_tier_gets_a_nats_server(options, provided, installed):
     dev.prepare("test", [*options, dev.SYSTEM_PACKAGES_FLAG])
-    assert programs == provided
+    assert installed == ["system packages", *provided]
