@@ -41,6 +41,7 @@ from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.machine import cpu_ticks, load_line, machine, steal_line, steal_share
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
 from benchmarks.rig.verdict import NONE_LOST, UNFINISHED, Verdict
+from benchmarks.servers import nats_server
 from benchmarks.station import log_cost, restart, scrubbing, sleeping
 from benchmarks.station import run as station
 from benchmarks.station_link import causal_headers, publish
@@ -117,6 +118,11 @@ def _headers(args: argparse.Namespace) -> Benchmark:
         lambda results: causal_headers.report(results["headers"]),
         lambda results: causal_headers.judge(results["headers"]),
     )
+
+
+def _failover(args: argparse.Namespace) -> Benchmark:
+    program = str(args.nats_server.absolute()) if args.nats_server else nats_server.find()
+    return Benchmark(partial(failover.measure, program=program), failover.report, failover.judge)
 
 
 def _restart(args: argparse.Namespace) -> Benchmark:
@@ -235,7 +241,7 @@ MODES = {
     ),
     "--failover": Mode(
         "pauses while a station is out, against NATS JetStream; memory and time for a large backlog",
-        lambda args: Benchmark(failover.measure, failover.report, failover.judge),
+        _failover,
         LONG_LIMIT_S,
     ),
     "--restart": Mode(

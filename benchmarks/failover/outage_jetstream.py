@@ -114,10 +114,10 @@ def _is_stored(answer: Msg) -> bool:
     return bool(answer.data) and "error" not in json.loads(answer.data)
 
 
-def measure(workdir: Path, fault: str) -> Json:
-    """Run one of `FAULTS` and its repair in a new cluster. Return the result of `outage_load.verdict`."""
+def measure(workdir: Path, fault: str, program: str) -> Json:
+    """Run one of `FAULTS` and its repair in a new cluster of `program`. Return the result of `outage_load.verdict`."""
     with ExitStack() as stack:
-        nodes = start_with_retries(stack, workdir, partial(_start, workdir))
+        nodes = start_with_retries(stack, workdir, partial(_start, workdir, program))
         ports = [node.port for node in nodes]
         clients = [stack.enter_context(closing(JetStreamClient(index, ports))) for index in range(len(nodes))]
         return outage_load.run(clients, _steps(nodes, fault))
@@ -139,9 +139,9 @@ def _request(port: int, api: str, body: Json | None = None) -> Json | None:
         return None
 
 
-def _start(workdir: Path, stack: ExitStack) -> list[Node]:
+def _start(workdir: Path, program: str, stack: ExitStack) -> list[Node]:
     """Start a cluster with the stream and the consumers. Raises TimeoutError if the cluster does not form."""
-    nodes = [Node(workdir, f"n{number}") for number in (1, 2, 3)]
+    nodes = [Node(workdir, f"n{number}", program) for number in (1, 2, 3)]
     for node in nodes:
         stack.callback(node.kill)
         node.start(nodes)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -16,16 +18,16 @@ ROAMCAST, JETSTREAM = "Roamcast", "JetStream"
 WRONG = ("lost", "doubled", "disordered")
 
 
-def measure(workdir: Path, plan: Plan) -> Json:
-    """Run all measurements. Without nats-server, JetStream is left out."""
-    baseline = nats_server.version() if nats_server.find() else None
+def measure(workdir: Path, plan: Plan, program: str | None) -> Json:
+    """Run all measurements. `program` is the path of nats-server; without one, JetStream is left out."""
+    baseline = nats_server.version(program) if program else None
     if baseline is None:
         plan.progress(nats_server.MISSING)
     outages = []
     for fault in outage_roamcast.FAULTS:
-        systems = {ROAMCAST: outage_roamcast.measure}
-        if baseline is not None and fault in outage_jetstream.FAULTS:
-            systems[JETSTREAM] = outage_jetstream.measure
+        systems: dict[str, Callable[[Path, str], Json]] = {ROAMCAST: outage_roamcast.measure}
+        if program and fault in outage_jetstream.FAULTS:
+            systems[JETSTREAM] = partial(outage_jetstream.measure, program=program)
         rounds: dict[str, list[Json]] = {system: [] for system in systems}
         for i in range(plan.repeats):
             for system, run in systems.items():

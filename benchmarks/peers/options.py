@@ -67,7 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--nats-server",
         type=Path,
         metavar="PATH",
-        help="the program to use, also with --deployment; synced JetStream needs 2.10 or newer",
+        help="the program to use, also with --failover and --deployment; synced JetStream needs 2.10 or newer",
     )
     group.add_argument("--plot", type=Path, metavar="FILE", help="draw the results against their targets, as SVG")
 
@@ -75,8 +75,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def check_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
     """Exit with code 2 if the options cannot work, so that no run is wasted."""
     if args.peers is None:
-        if args.systems or args.plot or (args.nats_server and not args.deployment):
-            parser.error("--systems, --nats-server and --plot need --peers")
+        if args.systems or args.plot:
+            parser.error("--systems and --plot need --peers")
+        if args.nats_server and not (args.failover or args.deployment):
+            parser.error("--nats-server needs --peers, --failover or --deployment")
         if args.nats_server and not nats_can_sync(str(args.nats_server.absolute())):
             parser.error(f"--nats-server: {args.nats_server} is not nats-server 2.10 or newer")
         return

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover import outage_load, outage_roamcast
+from benchmarks.failover import outage_jetstream, outage_load, outage_roamcast
 from benchmarks.failover import run as failover
 from benchmarks.failover.outage_load import BODY, Client
 from benchmarks.rig.group import Placement, StationGroup
@@ -58,6 +58,15 @@ def test_agents_are_measured_across_the_kill_of_a_station(tmp_path: Path) -> Non
     assert result["messages"] >= 3 * 3 * outage_load.RATE
     assert result["send_s"] > 0 and result["receive_s"] > 0
     assert not any(result[key] for key in failover.WRONG)
+
+
+def test_jetstream_is_measured_with_the_named_program(tmp_path: Path) -> None:
+    program, starts = tmp_path / "nats-server", tmp_path / "starts"
+    program.write_text(f'#!/bin/sh\necho "$2" >> "{starts}"\nexec "{nats_server.find()}" "$@"\n')
+    program.chmod(0o755)
+    result = outage_jetstream.measure(tmp_path / "kill", "kill", str(program))
+    assert result["messages"] > 0
+    assert set(starts.read_text().split()) == {"n1.conf", "n2.conf", "n3.conf"}
 
 
 def test_a_restarted_station_reports_its_hosts_ticks_and_memory(tmp_path: Path) -> None:

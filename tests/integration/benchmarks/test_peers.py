@@ -128,6 +128,8 @@ def test_missing_peers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
         ("--peers --plot {0}/absent/plot.svg", "existing directory"),
         ("--peers --nats-server {0}/absent", "is not nats-server"),
         ("--peers --nats-server {0}", "is not nats-server"),
+        ("--failover --nats-server {0}/absent", "is not nats-server"),
+        ("--sleeping --nats-server {0}/absent", "needs --peers, --failover or --deployment"),
     ],
 )
 def test_bad_options_are_refused(
