@@ -4,23 +4,16 @@
 
 -- query lower_cutoff
 -- One row in all, with the lowest hybrid clock below the proposed `cutoff` that cannot be settled, or null. It is the
--- clock of an entry that some station has not ordered, or of an awaited resent message that has entries on both sides of
--- the cutoff.
+-- clock of an entry that some station has not ordered, or of a resent message that has entries on both sides of the
+-- cutoff. The next night would take such a message's later entry for a repetition that is for nobody, although a station
+-- may have delivered the message under that entry's id.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
-    {% if any('aliases') and (any('undelivered') or any('awaited_without_session')) %}
+    {% if any('aliases') %}
     UNION ALL
-    SELECT min(hlc)
-    FROM {{ ref('entries') }} x
-    SEMI JOIN (
-        SELECT message FROM {{ ref('undelivered') }} WHERE outcome = 'pending'
-        {% if any('awaited_without_session') %}
-        UNION ALL
-        SELECT message FROM {{ ref('awaited_without_session') }}
-        {% endif %}) u ON u.message = x.message
-    WHERE is_resent AND NOT repeats_settled
-    GROUP BY message HAVING max(hlc) >= {{ cutoff }}
+    SELECT min(hlc) FROM {{ ref('entries') }} WHERE is_resent AND NOT has_old_number
+    GROUP BY client, number HAVING max(hlc) >= {{ cutoff }}
     {% endif %})
 WHERE hlc < {{ cutoff }}
 

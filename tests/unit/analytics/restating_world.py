@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from roamcast.analytics.model.days import DAY, HOUR, day_of
+from roamcast.analytics.model.options import Options
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import INCARNATION, NOON, A, B, C, of_severity
+from tests.unit.analytics.audit_world import INCARNATION, NOON, STEP, A, B, C, of_severity, resume
 from tests.unit.analytics.auditing import run_night
 from tests.unit.analytics.topic_world import TOPIC, TopicWorld
 
@@ -38,6 +39,18 @@ class RestatingWorld(TopicWorld):
         for host in readers:
             self.ack(host)
         return sent
+
+    def resend_across_the_cutoff(self) -> tuple[int, int]:
+        """Bob publishes just before the night's cutoff, and resends at station 1 after it. Return the first entry."""
+        self.now += DAY - self.now % DAY - Options().margin - 3 * STEP
+        first = self.send_on(B, Kind.TOPIC)
+        resume(self, B, 1, self.received_vector(B), self.received_vector(B), alone=True)
+        self.number[B] -= 1
+        second = self.send_on(B, Kind.TOPIC)
+        self.replicate()
+        self.log_duplicate(first, station=1)
+        self.log_duplicate(second, station=2)
+        return first
 
     def next_day(self, stations: Sequence[int] = (1, 2)) -> None:
         self.now += DAY - self.now % DAY

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from roamcast.analytics.model.days import DAY
-from roamcast.analytics.model.options import Options
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
-from tests.unit.analytics.audit_world import STEP, A, B, C, resume
+from tests.unit.analytics.audit_world import A, B, C
 from tests.unit.analytics.restating_world import RestatingWorld, received, violations
 from tests.unit.analytics.topic_world import OTHER, TOPIC
 
@@ -86,14 +84,7 @@ def test_a_message_that_was_resent_across_the_cutoff_is_not_reported_as_missing(
     world = cid_subscribes()
     published = sleep(world, days=2)
     world.ack(A)
-    world.now += DAY - world.now % DAY - Options().margin - 3 * STEP
-    first = world.send_on(B, Kind.TOPIC)
-    resume(world, B, 1, world.received_vector(B), world.received_vector(B), alone=True)
-    world.number[B] -= 1
-    second = world.send_on(B, Kind.TOPIC)
-    world.replicate()
-    world.log_duplicate(first, station=1)
-    world.log_duplicate(second, station=2)
+    first = world.resend_across_the_cutoff()
     world.ack(A)
     world.ack(B)
     published += [first, *sleep(world, days=1)]
