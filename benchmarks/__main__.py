@@ -121,7 +121,7 @@ def _headers(args: argparse.Namespace) -> Benchmark:
 
 
 def _failover(args: argparse.Namespace) -> Benchmark:
-    program = str(args.nats_server.absolute()) if args.nats_server else nats_server.find()
+    program = args.nats_server or nats_server.find()
     return Benchmark(partial(failover.measure, program=program), failover.report, failover.judge)
 
 
@@ -159,8 +159,7 @@ def _deployment(args: argparse.Namespace) -> Benchmark:
     workload = run.QUICK if args.quick else run.FULL
     if args.rates_only:
         workload = replace(workload, has_operations=False, to_phones=None)
-    program = str(args.nats_server.absolute()) if args.nats_server else None
-    measure = partial(run.measure, workload=workload, prepared=args.prepared, program=program)
+    measure = partial(run.measure, workload=workload, prepared=args.prepared, program=args.nats_server)
     return Benchmark(measure, tables.report, verdicts.judge)
 
 

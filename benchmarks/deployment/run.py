@@ -90,6 +90,8 @@ def measure(
     `program` is a nats-server that can sync. The default is the installed one, if it can.
     """
     program = program or nats_server.find_synced()
+    for caveat in nats_server.caveats(program):
+        plan.progress(caveat)
     prepared = (prepared or workdir / "prepared").absolute()
     if not prepared.exists():
         plan.progress(f"deployment: preparing {workload.enrolled:,} hosts in {prepared}")

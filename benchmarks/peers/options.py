@@ -30,8 +30,7 @@ class Options:
             cases = {name: _shortened(name, all_entrants=bool(args.systems)) for name in cases}
         names = args.systems or SYSTEMS
         systems = frozenset(each for name in names for each in (ROAMCAST if name == "roamcast" else [name]))
-        program = str(args.nats_server.absolute()) if args.nats_server else nats_server.find()
-        return cls(cases, systems, program, args.plot)
+        return cls(cases, systems, args.nats_server or nats_server.find(), args.plot)
 
 
 def _shortened(name: str, all_entrants: bool) -> Case:
@@ -65,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     group.add_argument(
         "--nats-server",
-        type=Path,
+        type=nats_server.named,
         metavar="PATH",
         help="the program to use, also with --failover and --deployment; synced JetStream needs 2.10 or newer",
     )
@@ -79,7 +78,7 @@ def check_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -
             parser.error("--systems and --plot need --peers")
         if args.nats_server and not (args.failover or args.deployment):
             parser.error("--nats-server needs --peers, --failover or --deployment")
-        if args.nats_server and not nats_can_sync(str(args.nats_server.absolute())):
+        if args.nats_server and not nats_can_sync(args.nats_server):
             parser.error(f"--nats-server: {args.nats_server} is not nats-server 2.10 or newer")
         return
     if args.plot and (args.plot.suffix != ".svg" or args.plot.is_dir() or not args.plot.parent.is_dir()):

@@ -46,7 +46,7 @@ def measure(workdir: Path, plan: Plan, options: Options) -> Json:
 
 
 def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
-    """Return the versions of the peers, and the reason for each selected system that cannot run."""
+    """Return notes on the peers' versions, and the reason for each selected system that cannot run."""
     versions = []
     missing: dict[str, str] = {}
     if options.nats_program is None:
@@ -54,6 +54,7 @@ def find_peers(options: Options) -> tuple[list[str], dict[str, str]]:
     else:
         server = nats_server.version(options.nats_program)
         versions.append(f"{server} with nats-py {version('nats-py')}")
+        versions += nats_server.caveats(options.nats_program)
         if not nats_can_sync(options.nats_program):
             missing["jetstream"] = (
                 f"{server} cannot sync each write, so synced JetStream was not measured. "

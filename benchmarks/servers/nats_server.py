@@ -12,17 +12,24 @@ from typing import TypeVar
 
 from benchmarks.rig.child import Json
 from examples.support.commands import CommandFailed
-from examples.support.debian_packages import NATS_SERVER, find_server, nats_can_sync, nats_version
+from examples.support.debian_packages import NATS_SERVER, find_server, nats_can_sync, nats_is_at_least, nats_version
 from examples.support.ports import free_port
 from tests.support.loopback import HOST, wait_listening
 
 T = TypeVar("T")
 
 START_ATTEMPTS = 3
+PUBLISHED_VERSION = (2, 15)
+"""The version with which `docs/performance.md` compares."""
 MISSING = (
     "nats-server was not found, so JetStream was not measured. Install it "
     "(Debian and Ubuntu: apt install nats-server; macOS: brew install nats-server) and put it on PATH."
 )
+
+
+def named(path: str) -> str:
+    """Convert the argument of `--nats-server`. It must be absolute, because a server starts in its own directory."""
+    return str(Path(path).absolute())
 
 
 def find() -> str | None:
@@ -42,6 +49,14 @@ def version(program: str | None = None) -> str:
     if (number := nats_version(program)) is None:
         raise CommandFailed(f"{program} does not run, or is not nats-server. Check it with `{program} --version`.")
     return f"nats-server {number}"
+
+
+def caveats(program: str | None) -> list[str]:
+    """Return a note for a report if `program` is old enough to make Roamcast look better than it is."""
+    if not nats_can_sync(program) or nats_is_at_least(program, PUBLISHED_VERSION):
+        return []
+    newer = ".".join(map(str, PUBLISHED_VERSION))
+    return [f"Three synced servers can be many times faster with nats-server {newer}. Name one with --nats-server."]
 
 
 def _program() -> str:

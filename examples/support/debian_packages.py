@@ -64,10 +64,15 @@ def nats_version(program: str) -> str | None:
     return found[1].decode() if found else None
 
 
+def nats_is_at_least(program: str | None, minimum: tuple[int, int]) -> bool:
+    """Return whether `program` is a nats-server of this major and minor version, or of a later one."""
+    version = nats_version(program) if program else None
+    return version is not None and tuple(map(int, re.findall(r"\d+", version)[:2])) >= minimum
+
+
 def nats_can_sync(program: str | None) -> bool:
     """Return whether `program` is a nats-server that can sync each write to disk."""
-    version = nats_version(program) if program else None
-    return version is not None and tuple(map(int, re.findall(r"\d+", version)[:2])) >= NATS_VERSION_MIN
+    return nats_is_at_least(program, NATS_VERSION_MIN)
 
 
 def provide(program: str, report: Callable[[str], None]) -> None:

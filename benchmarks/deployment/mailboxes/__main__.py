@@ -37,14 +37,16 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--prepared", type=Path, metavar="DIR", help=PREPARED)
     parser.add_argument("--repeats", type=int, default=3, help="rounds, whose median is shown (default: %(default)s)")
     parser.add_argument("--quick", action="store_true", help="a tiny run, whose figures mean nothing")
-    parser.add_argument("--nats-server", type=Path, metavar="PATH", help="the program to use, 2.10 or newer")
+    parser.add_argument(
+        "--nats-server", type=nats_server.named, metavar="PATH", help="the program to use, 2.10 or newer"
+    )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the figures of every round")
     args = parser.parse_args(arguments)
     if args.repeats < 1:
         parser.error("--repeats must be at least 1")
     if args.prepared and args.prepared.exists() and not (args.prepared / FLEET_FILE).is_file():
         parser.error(f"--prepared: {args.prepared} exists, but no run has prepared it; name a new directory")
-    if args.nats_server and not nats_can_sync(str(args.nats_server.absolute())):
+    if args.nats_server and not nats_can_sync(args.nats_server):
         parser.error(f"--nats-server: {args.nats_server} is not nats-server 2.10 or newer")
     if args.json and (args.json.is_dir() or not args.json.parent.is_dir()):
         parser.error(f"--json: {args.json} must be a file name in an existing directory")
@@ -56,8 +58,10 @@ def main(arguments: list[str]) -> int:
     args = parse_arguments(arguments)
     workload, mailboxes = (QUICK, QUICK_MAILBOXES) if args.quick else (FULL, MAILBOXES)
     plan = replace(default_plan(()), repeats=args.repeats)
-    program = str(args.nats_server.absolute()) if args.nats_server else nats_server.find_synced()
+    program = args.nats_server or nats_server.find_synced()
     plan.progress(load_line("before") + ("" if program else f"\n{nats_server.MISSING}"))
+    for caveat in nats_server.caveats(program):
+        plan.progress(caveat)
     ticks, workdir = cpu_ticks(), Path(tempfile.mkdtemp(prefix="roamcast-bench-"))
     prepared = (args.prepared or workdir / "prepared").absolute()
     try:

@@ -101,14 +101,32 @@ def test_a_run_includes_the_entrants_of_every_target(arguments: list[str]) -> No
         assert {target.subject, target.baseline} - {None} <= set(cases[target.case].entrants), target.title
 
 
-@pytest.mark.parametrize(("version", "missing"), [("2.9.10", {"jetstream"}), ("2.10.0", set()), ("3.0.0-rc.1", set())])
-def test_an_old_nats_server_is_not_presented_as_synced(version: str, missing: set[str], tmp_path: Path) -> None:
-    program = tmp_path / "nats-server"
+def nats_server_of(version: str, folder: Path) -> str:
+    """Return the path of a script that reports this version of nats-server."""
+    program = folder / "nats-server"
     program.write_text(f"#!/bin/sh\necho 'nats-server: v{version}'\n")
     program.chmod(0o700)
-    versions, reasons = run.find_peers(Options({}, frozenset({"jetstream", "unsynced"}), str(program)))
+    return str(program)
+
+
+@pytest.mark.parametrize(("version", "missing"), [("2.9.10", {"jetstream"}), ("2.10.0", set()), ("3.0.0-rc.1", set())])
+def test_an_old_nats_server_is_not_presented_as_synced(version: str, missing: set[str], tmp_path: Path) -> None:
+    options = Options({}, frozenset({"jetstream", "unsynced"}), nats_server_of(version, tmp_path))
+    versions, reasons = run.find_peers(options)
     assert f"v{version}" in versions[0]
     assert set(reasons) == missing
+
+
+@pytest.mark.parametrize(("version", "is_slower"), [("2.10.27", True), ("2.15.3", False), ("3.0.0", False)])
+def test_the_report_says_if_a_later_nats_server_is_faster(version: str, is_slower: bool, tmp_path: Path) -> None:
+    versions, _ = run.find_peers(Options({}, frozenset({"jetstream"}), nats_server_of(version, tmp_path)))
+    assert any("faster with nats-server 2.15" in note for note in versions) == is_slower
+
+
+def test_a_relative_path_of_nats_server_becomes_absolute(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = nats_server_of("2.15.3", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    assert Options.of(parse_arguments(["--peers", "--nats-server", "nats-server"])).nats_program == program
 
 
 def test_missing_peers_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
