@@ -62,6 +62,7 @@ CHECK_FAILURES = lan.NotConverged, log_cost.LogGrowsWithHosts, topic_costs.Heade
 
 EPILOG = """\
 The last line of a run says whether delivery was correct, and which limits it has missed.
+It also names missed targets, which are goals for speed or memory that do not fail a run.
 
 exit codes:
   0  success; --startup, --web, --erasure, --sleeping, --publish and --clusters check no limit
@@ -333,13 +334,18 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         parser.error("--hosts: each count must be between 2 and 5000")
     if args.audit and args.audit < 1_000:
         parser.error("--audit: EVENTS must be at least 1000")
+    if args.json.is_dir() or not args.json.parent.is_dir():
+        parser.error(f"--json: {args.json} must be a file name in an existing directory")
     return args
 
 
 def selected_mode(args: argparse.Namespace) -> Mode:
-    """Return the mode that the command line asks for. A flag without values is True, an empty list or 0."""
-    given = (mode for flag, mode in MODES.items() if getattr(args, flag[2:].replace("-", "_")) is not None)
-    return next(given, DEFAULT_MODE)
+    """Return the mode that the command line asks for, and warn if it asks for several."""
+    # A flag without values is True, an empty list or 0.
+    given = [flag for flag in MODES if getattr(args, flag[2:].replace("-", "_")) is not None]
+    if len(given) > 1:
+        print(f"bench: only {given[0]} is run; start another run for {' and '.join(given[1:])}", file=sys.stderr)
+    return MODES[given[0]] if given else DEFAULT_MODE
 
 
 def on_alarm(*_: object) -> None:

@@ -74,3 +74,16 @@ def test_a_comparison_of_releases_is_judged_although_its_restarts_deliver_nothin
     assert str(releases.judge({"cases": {"restart": restart}})).startswith("Delivery was not checked.")
     both = releases.judge({"cases": {"restart": restart, "batches": traffic}})
     assert str(both).startswith("Delivery was WRONG (0 lost, 2 doubled).")
+
+
+@pytest.mark.parametrize("name", ["absent/bench.json", "."])
+def test_an_unusable_json_path_is_refused_before_the_run(name, tmp_path, capsys):
+    with pytest.raises(SystemExit) as refusal:
+        command.parse_arguments(["--relay", "--json", str(tmp_path / name)])
+    assert refusal.value.code == 2
+    assert "must be a file name in an existing directory" in capsys.readouterr().err
+
+
+def test_a_benchmark_that_is_not_run_is_named(capsys):
+    assert command.selected_mode(command.parse_arguments(["--startup", "--log"])) is command.MODES["--log"]
+    assert "only --log is run; start another run for --startup" in capsys.readouterr().err
