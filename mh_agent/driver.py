@@ -384,6 +384,7 @@ class Driver:
         return self.name, self.core.session.outcomes.incarnation32, number
 
     def _report(self, report: do.Report) -> None:
+        # The command `send` hides warnings, except those that are marked `is_for_sender`.
         if report.event == "took-over" and not self._ephemeral:
             _log.warning("%s: %s", self.name, TOOK_OVER, extra={"is_for_sender": True})
             return
@@ -423,11 +424,11 @@ class Driver:
                     self.state.save(effect.facts)
                 elif sync or type(effect) not in _NEEDS_NO_SYNC:
                     sync = True
-                    break  # a Save comes first
+                    break  # a tick's only Save is its first effect, so nothing is left to write
             # Two facts need a sync even if no frame follows, because the application may take an event next and the
             # power may then fail. Without the token's new `past`, the next run could resume at a station that lacks
             # that event. Without a session's first marks, it would not know that the events which come again may have
-            # been given before.
+            # been given before. Those marks name the system's boot; see middleware/mobile_host/redelivery.py.
             if (sync and not defer) or self.state.past != past or self.state.boot_is_unsynced:
                 self.state.sync()
         except Exception as error:  # an application's store may raise anything
@@ -685,7 +686,10 @@ def finite(timeout: float | None) -> float | None:
 
 
 def _were_ahead(frames: list[DownFrame], highest: int) -> bool:
-    """Return whether the stations may have messages above number `highest`. A RESET need not name their last one."""
+    """Return whether the stations may have messages above number `highest`.
+
+    A RESET need not name their last one. Its `last_number` is then 0, which rules nothing out.
+    """
     numbers = [frame.last_number for frame in frames if isinstance(frame, Reset | Welcome)]
     return any(number > highest or number == 0 < highest for number in numbers)
 
