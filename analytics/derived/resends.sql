@@ -14,7 +14,8 @@ SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('duplicate_even
 --
 -- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut
 -- of a lost station, which no other station has seen. A message `is_contested` if one station accepted it and another
--- refused it.
+-- refused it. It `is_delivered` unless every station has marked all these entries, which means that an earlier entry
+-- is not among them.
 WITH marks AS (SELECT id, {{ each('bool_or(station = #) AS marked#') }} FROM {{ ref('suppressed') }} GROUP BY id),
 sent AS (
     SELECT f.*, m.id IS NOT NULL AS is_marked,
@@ -29,7 +30,8 @@ sent AS (
 failed_over AS (SELECT DISTINCT host, incarnation FROM {{ ref('resumed_events') }} WHERE alone <> 0),
 resent AS (
     SELECT host, incarnation, number, min(if(is_separate, NULL, id)) AS message,
-        count(if(is_separate, NULL, 1)) AS copies, bool_or(is_refused) AND NOT bool_and(is_refused) AS is_contested
+        count(if(is_separate, NULL, 1)) AS copies, bool_or(is_refused) AND NOT bool_and(is_refused) AS is_contested,
+        {{ each('bool_or(delivers#)', ' OR ') }} AS is_delivered
     FROM sent LEFT JOIN (SELECT *, true AS has_failed_over FROM failed_over) USING (host, incarnation)
     GROUP BY host, incarnation, number
     HAVING count(*) > 1 AND bool_or(is_marked OR has_failed_over IS NOT NULL)
@@ -42,7 +44,7 @@ resent AS (
                 true)
         AND {{ each('count(if(delivers#, 1, NULL)) <= 1', ' AND ') }})
 SELECT c.id, if(c.is_separate, c.id, r.message) AS message, if(c.is_separate, 1, r.copies) AS copies,
-    r.is_contested AND c.kind <> {{ Kind.REFUSED }} AS is_contested
+    r.is_contested AND c.kind <> {{ Kind.REFUSED }} AS is_contested, r.is_delivered
 FROM sent c JOIN resent r USING (host, incarnation, number)
 
 -- view messages

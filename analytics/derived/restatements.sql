@@ -309,5 +309,5 @@ GROUP BY c.client
 SELECT f.id
 FROM {{ ref('facts') }} f
 SEMI JOIN {{ ref('suppressed') }} d ON d.id = f.id
-ANTI JOIN {{ ref('aliases') }} a ON a.id = f.id
+ANTI JOIN {{ ref('aliases') }} a ON a.id = f.id AND a.is_delivered
 SEMI JOIN {{ ref('repaired_hosts') }} h ON h.host = f.host AND h.incarnation = f.incarnation AND f.number <= h.number

@@ -5,8 +5,9 @@
 -- query lower_cutoff
 -- One row in all, with the lowest hybrid clock below the proposed `cutoff` that cannot be settled, or null. It is the
 -- clock of an entry that some station has not ordered, or of a resent message that has entries on both sides of the
--- cutoff. The next night would take such a message's later entry for a repetition that is for nobody, although a station
--- may have delivered the message under that entry's id.
+-- cutoff. The next night would take such a message's later entry for a repetition that is for nobody, although a
+-- station may have delivered the message under that entry's id. A station accepts a resend only if it has not ordered
+-- the first entry yet, so the two are no further apart than that station was behind.
 SELECT min(hlc) AS hlc
 FROM (
     SELECT hlc FROM {{ ref('unordered') }}
@@ -161,6 +162,13 @@ WITH awaited AS (
     SEMI JOIN {{ ref('client_starts') }} l ON l.client = a.client AND l.is_active
     ANTI JOIN {{ ref('host_progress') }} h
         ON h.client = a.client AND h.slot = {{ slot_of('a.message') }} AND h.claimed >= {{ n_of('a.message') }}
+    {% if any('carried_pending') %}
+    -- Tonight's acks do not show who received a carried message on an earlier day, but the carried backlog does.
+    JOIN {{ ref('messages') }} m ON m.message = a.message
+    JOIN {{ ref('clients') }} c ON c.client = a.client
+    LEFT JOIN {{ ref('carried_pending') }} o ON o.host = c.host AND o.id = a.message
+    WHERE NOT m.is_backlog OR o.id IS NOT NULL
+    {% endif %}
     {% endif %}
     {% if any('changes') %}
     UNION
