@@ -196,9 +196,9 @@ GROUP BY a.client, a.epoch
 
 -- view clients_touched_by_gaps
 -- One row for each client and each reason for which a gap may hide part of its history. The client had a session at the
--- gap's station, was handed off to it, or joined or was enrolled there; or an earlier night has carried the doubt; or
--- the start of one of its sessions is in no log. The doubt ends when the host acknowledges something after `gap_end`,
--- or in session `epoch` or a later one.
+-- gap's station, was handed off to it, or joined, sent a message or was enrolled there; or an earlier night has carried
+-- the doubt; or the start of one of its sessions is in no log. The doubt ends when the host acknowledges something
+-- after `gap_end`, or in session `epoch` or a later one.
 WITH visits AS (
     SELECT client, station, epoch + 1 AS epoch, wall, 'it had a session at' AS what FROM {{ ref('logged_sessions') }}
     UNION ALL
@@ -207,6 +207,13 @@ WITH visits AS (
     SELECT client, slot, 0, sent_at, 'a new device joined at'
     FROM {{ ref('entries') }} ANTI JOIN {{ ref('logged_sessions') }} USING (client)
     WHERE kind = {{ Kind.JOIN }} AND client IS NOT NULL
+    {% if gap_ends %}
+    UNION ALL
+    -- An expired host returns without a handoff, so the other stations' logs show only the messages that it sends.
+    SELECT x.client, x.slot, 0, x.sent_at, 'it was the sender of a message at'
+    FROM {{ ref('entries') }} x ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = x.client AND s.station = x.slot
+    WHERE x.is_sent AND {{ in_gap('x.slot', 'x.sent_at') }}
+    {% endif %}
     UNION ALL
     SELECT client, shiftright(host, 32), 0, NULL, 'it was enrolled at'
     FROM {{ ref('clients') }} ANTI JOIN {{ ref('logged_sessions') }} USING (host))
