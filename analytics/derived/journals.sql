@@ -83,8 +83,8 @@ GROUP BY f.client, f.log
 
 -- table withheld if any('journals') and any('changes')
 -- One row for each session and topic message that the client's journal lacks for a valid reason: the agent may
--- acknowledge the message in that session without passing it to the application. The two branches of the union are the
--- two reasons.
+-- acknowledge the message in that session without passing it to the application. Each branch of the union is one
+-- reason.
 WITH offered AS (
     SELECT c.client, s.session, c.message
     FROM {{ ref('claims') }} c JOIN {{ ref('logged_sessions') }} s USING (client, epoch, station)
@@ -109,6 +109,16 @@ LEFT JOIN {{ ref('journal_rows') }} g ON g.client = a.client AND g.message = new
 WHERE a.kind >= {{ Kind.ONLINE }} AND (
     g.client IS NOT NULL OR {{ pick('newer.position', 'a.station') }} < a.position
     OR newer.n <= {{ item('a.base', 'newer.slot') }})
+{% if floor %}
+UNION
+-- The same holds if an earlier night has settled the newer presence. Only the session that caused it is still known.
+SELECT a.client, a.session, a.epoch, a.message
+FROM absent a
+JOIN {{ ref('facts') }} f ON f.id = a.message
+JOIN {{ ref('clients') }} c ON c.host = f.host AND c.incarnation = f.incarnation
+SEMI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch > a.number AND s.wall < {{ unaudited_from }}
+WHERE a.kind >= {{ Kind.ONLINE }}
+{% endif %}
 UNION
 -- At this station, the message precedes an unsubscription that the application saw in an earlier session.
 SELECT a.client, a.session, a.epoch, a.message

@@ -1,0 +1,35 @@
+"""An agent drops presence that is older than what it has, even if the newer presence came on an earlier day."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.model.rows import PRESENCE
+from tests.unit.analytics.audit_world import A, B
+from tests.unit.analytics.night_series import nights, violations
+from tests.unit.analytics.restating_world import RestatingWorld
+
+
+@pytest.mark.parametrize("is_in_backlog", [False, True])
+@pytest.mark.parametrize(("has_moved", "expected"), [(True, set()), (False, {"claim_not_given", "missing"})])
+def test_a_journal_may_lack_presence_only_after_a_later_session(has_moved, expected, is_in_backlog) -> None:
+    world = RestatingWorld((A, B))
+    world.subscribe(A, PRESENCE | B)
+    if has_moved:
+        world.attach(B, 1)
+        world.announce_presence(B)
+        world.replicate()
+        world.ack(A)
+    if not is_in_backlog:
+        world.next_day()
+    slot, n = offline = world.announce_presence(B, there=False)
+    world.replicate()
+    for station in (1, 2):
+        world.change(station, "order", {"slot": slot, "n": n}, number=1)  # bob's first session
+    if is_in_backlog:
+        world.next_day()
+    world.traffic(A, B)
+    world.journal[A] = [row for row in world.journal[A] if (row[1], tuple(row[2][2:4])) != ("given", offline)]
+    world.next_day()
+    made = nights(world.days(3, journals=(A,)), range(3))
+    assert {kind for night in made for kind, _, _ in violations(night)} == expected
