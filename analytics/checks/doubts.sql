@@ -210,7 +210,7 @@ WITH visits AS (
     {% if gap_ends %}
     UNION ALL
     -- An expired host returns without a handoff, so the other stations' logs show only the messages that it sends.
-    SELECT x.client, x.slot, 0, x.sent_at, 'it was the sender of a message at'
+    SELECT x.client, x.slot, {{ epoch_of('x.place') }} + 1, x.sent_at, 'it was the sender of a message at'
     FROM {{ ref('entries') }} x ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = x.client AND s.station = x.slot
     WHERE x.is_sent AND {{ in_gap('x.slot', 'x.sent_at') }}
     {% endif %}

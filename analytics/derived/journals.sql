@@ -116,7 +116,8 @@ SELECT a.client, a.session, a.epoch, a.message
 FROM absent a
 JOIN {{ ref('facts') }} f ON f.id = a.message
 JOIN {{ ref('clients') }} c ON c.host = f.host AND c.incarnation = f.incarnation
-SEMI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch > a.number AND s.wall < {{ unaudited_from }}
+SEMI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.seen AND s.epoch > a.number
+    AND s.wall < {{ unaudited_from }}
 WHERE a.kind >= {{ Kind.ONLINE }}
 {% endif %}
 UNION

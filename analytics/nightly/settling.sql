@@ -165,8 +165,7 @@ WITH awaited AS (
     {% if any('carried_pending') %}
     -- Tonight's acks do not show who received a carried message on an earlier day, but the carried backlog does.
     JOIN {{ ref('messages') }} m ON m.message = a.message
-    JOIN {{ ref('clients') }} c ON c.client = a.client
-    LEFT JOIN {{ ref('carried_pending') }} o ON o.host = c.host AND o.id = a.message
+    LEFT JOIN {{ ref('backlog') }} o ON o.client = a.client AND o.message = a.message
     WHERE NOT m.is_backlog OR o.id IS NOT NULL
     {% endif %}
     {% endif %}

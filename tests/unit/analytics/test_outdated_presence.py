@@ -9,13 +9,17 @@ from tests.unit.analytics.audit_world import A, B
 from tests.unit.analytics.night_series import nights, violations
 from tests.unit.analytics.restating_world import RestatingWorld
 
+LOST = {"claim_not_given", "missing"}
+
 
 @pytest.mark.parametrize("is_in_backlog", [False, True])
-@pytest.mark.parametrize(("has_moved", "expected"), [(True, set()), (False, {"claim_not_given", "missing"})])
-def test_a_journal_may_lack_presence_only_after_a_later_session(has_moved, expected, is_in_backlog) -> None:
+@pytest.mark.parametrize(("later_session", "expected"), [("seen", set()), ("unseen", LOST), (None, LOST)])
+def test_a_journal_may_lack_presence_only_after_a_later_session(later_session, expected, is_in_backlog) -> None:
     world = RestatingWorld((A, B))
     world.subscribe(A, PRESENCE | B)
-    if has_moved:
+    if later_session == "unseen":  # its WELCOME is lost, so it causes no presence
+        world.log_session(B, station=2, epoch=2, last_epoch=1, cursor=-1, base=world.received_vector(B))
+    if later_session == "seen":
         world.attach(B, 1)
         world.announce_presence(B)
         world.replicate()

@@ -20,7 +20,8 @@ def resend_broadcast(world: RestatingWorld, station: int) -> tuple[int, int]:
     return entry
 
 
-def test_each_delivery_of_a_contested_message_counts_on_one_night() -> None:
+@pytest.mark.parametrize("is_resent_again", [False, True])
+def test_each_delivery_of_a_contested_message_counts_on_one_night(is_resent_again: bool) -> None:
     world = RestatingWorld()
     message = world.send(B)
     world.replicate()
@@ -30,12 +31,15 @@ def test_each_delivery_of_a_contested_message_counts_on_one_night() -> None:
         world.change(station, "order", {"slot": slot, "n": n}, kind=Kind.REFUSED, addressee=B)
     world.ack(B)
     world.next_day()
+    if is_resent_again:  # the message is then known by the new entry's lower id
+        resend_broadcast(world, 1)
+    world.next_day()
     world.traffic(A, B, C)
-    for _ in range(3):
+    for _ in range(2):
         world.next_day()
     rows = [night.report.table("deliveries").to_pylist() for night in world.nights()]
     readers = [sorted(row["host"] for row in night if (row["slot"], row["n"]) == message) for night in rows]
-    assert readers == [["ann", "bob"], ["cid"], [], [], []]
+    assert readers == [["ann", "bob"], [], ["cid"], [], []]
 
 
 @pytest.mark.parametrize("stations", [[1], [1, 2]], ids=["once", "twice"])
