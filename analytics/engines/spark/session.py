@@ -214,6 +214,8 @@ def reason(error: Exception, log: Path | None = None) -> str:
     line = _main_line(text) or type(error).__name__
     if re.search(r"(?i)(pandas|pyarrow|numpy) >= \S+ must be installed", line):
         return f"{line} This release of Spark needs it; upgrade it with pip, on the workers too"
+    if "OutOfMemoryError" in line:
+        return f"{line}; give Spark a larger heap, with SPARK_DRIVER_MEMORY on one machine or --executor-memory"
     warning = warning_if_too_new()
     return f"{line}; {warning}" if warning else line
 

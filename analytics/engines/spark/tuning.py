@@ -13,6 +13,10 @@ from collections.abc import Sequence
 CONSTRAINTS = "spark.sql.constraintPropagation.enabled"
 """Off while the audit runs, because its planning time grows steeply with the columns per station."""
 
+HASH_JOIN_BYTES = "spark.sql.adaptive.maxShuffledHashJoinLocalMapThreshold"
+"""Partitions up to this size are joined without a sort. Spark goes by their compressed size, but the hash table of a
+partition of ids is many times as large, and cannot spill to disk. From `MANY_EVENTS` on, every such join sorts."""
+
 AT_START = {
     "spark.sql.artifact.isolation.enabled": "false",  # with it, the driver and the tasks each compile the same code
 }
@@ -20,7 +24,6 @@ AT_START = {
 EVERYWHERE = {
     "spark.sql.maxConcurrentOutputFileWriters": "32",  # events are split by kind without a sort
     CONSTRAINTS: "false",
-    "spark.sql.adaptive.maxShuffledHashJoinLocalMapThreshold": "64m",  # small partitions are joined without a sort
     "spark.sql.limit.initialNumPartitions": "1000",  # a check usually finds nothing, so it reads everything anyway
     "spark.sql.windowExec.buffer.in.memory.threshold": str(1 << 17),  # one block of the macro `scan`
 }
@@ -65,7 +68,7 @@ WORKER_MIB = 256
 
 EVENTS_PER_PARTITION = 625_000
 PARTITION_BYTES = "16m"
-"""The size to which Spark merges shuffled partitions. As a hash table, one must fit a core's share of the heap."""
+"""The size to which Spark merges shuffled partitions. One should fit a core's share of the heap."""
 
 FEW_EVENTS = 100_000
 """Below this number, planning and generating code take longer than running it."""
@@ -122,6 +125,7 @@ def for_size(events: int, cores: int) -> dict[str, str]:
         "spark.sql.codegen.wholeStage": is_large,
         "spark.sql.codegen.factoryMode": "NO_CODEGEN" if is_small else "FALLBACK",  # it breaks `catalog.listTables`
         "spark.sql.autoBroadcastJoinThreshold": "-1" if is_small else "10m",  # each broadcast is a job
+        HASH_JOIN_BYTES: "64m" if events < MANY_EVENTS else "0",
         "spark.sql.leafNodeDefaultParallelism": "1",  # of the tables from `put`
         "spark.sql.files.minPartitionNum": str(1 if is_small else cores),
         "spark.sql.execution.arrow.maxBytesPerBatch": str((1 << 31) - 1),  # any other limit is checked for each row

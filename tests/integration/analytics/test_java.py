@@ -173,6 +173,7 @@ def test_a_failure_is_reported_in_one_line(tmp_path: Path) -> None:
     assert reason(RuntimeError("[JAVA_GATEWAY_EXITED] Java gateway process exited"), log) == "Master must be"
     assert reason(RuntimeError("java.io.IOException: No FileSystem\n\tat org.x")) == "No FileSystem"
     assert reason(RuntimeError(WORKER)) == "ValueError: a bug"
+    assert "larger heap" in reason(RuntimeError("Job aborted: org.apache.spark.memory.SparkOutOfMemoryError: [X]"))
     assert "upgrade it with pip" in reason(ImportError("Pandas >= 2.0.0 must be installed; however, you have 1.5.0."))
     assert reason(RuntimeError()) == "RuntimeError"
     assert "Java process has ended" in reason(ConnectionRefusedError(111, "Connection refused"))

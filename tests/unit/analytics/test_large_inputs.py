@@ -67,6 +67,12 @@ def test_partitions_grow_with_the_events(events, partitions):
     assert tuning.for_size(events, cores=4)["spark.sql.shuffle.partitions"] == str(partitions)
 
 
+@pytest.mark.parametrize(("events", "bytes_max"), [(1_000_000, "64m"), (50_000_000, "0")])
+def test_a_large_night_uses_only_joins_that_can_spill(events, bytes_max):
+    assert tuning.for_size(events, cores=2)[tuning.HASH_JOIN_BYTES] == bytes_max
+    assert tuning.HASH_JOIN_BYTES not in tuning.EVERYWHERE
+
+
 @pytest.mark.parametrize(
     ("sizes", "cores", "tasks"),
     [([], 4, 1), ([1_000] * 72, 64, 1), ([6 << 20] * 240, 64, 64), ([60 << 20] * 4 + [1 << 20] * 240, 8, 16)],
