@@ -50,7 +50,6 @@ BROKERS = {
     "--web": ["postgres"],
     "--failover": ["nats-server"],
     "--peers": ["mosquitto", "nats-server"],
-    "--releases": ["nats-server"],
 }
 """The programs and Debian packages that a benchmark compares with, by option."""
 TEST_PROGRAMS = ("mosquitto", "nginx", "pgbouncer", "postgres", "promtool", "systemd-analyze")

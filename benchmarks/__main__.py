@@ -35,8 +35,6 @@ from benchmarks.peers import options as peer_options
 from benchmarks.peers import run as peer_run
 from benchmarks.peers import tables as peer_tables
 from benchmarks.peers.cases import CASES
-from benchmarks.releases import run as releases
-from benchmarks.releases import tables as release_tables
 from benchmarks.rig.child import ChildFailed, Json
 from benchmarks.rig.machine import cpu_ticks, load_line, machine, steal_line, steal_share
 from benchmarks.rig.plan import Plan, default_plan, quick_plan
@@ -44,7 +42,7 @@ from benchmarks.rig.verdict import NONE_LOST, UNFINISHED, Verdict
 from benchmarks.servers import nats_server
 from benchmarks.station import log_cost, restart, scrubbing, sleeping
 from benchmarks.station import run as station
-from benchmarks.station_link import causal_headers, publish
+from benchmarks.station_link import causal_headers
 from benchmarks.topics import costs as topic_costs
 from benchmarks.topics import run as topics
 from benchmarks.topics import tables as topic_tables
@@ -65,7 +63,7 @@ The last line of a run says whether delivery was correct, and which limits it ha
 It also names missed targets, which are goals for speed or memory that do not fail a run.
 
 exit codes:
-  0  success; --startup, --web, --erasure, --sleeping, --publish and --clusters check no limit
+  0  success; --startup, --web, --erasure, --sleeping and --clusters check no limit
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
      8 + 2 x stations bytes; stations did not converge; the audit, the relay, the bridge or
@@ -100,12 +98,6 @@ class Mode:
 def _peers(args: argparse.Namespace) -> Benchmark:
     measure = partial(peer_run.measure, options=peer_options.Options.of(args))
     return Benchmark(measure, peer_tables.report, peer_run.judge)
-
-
-def _releases(args: argparse.Namespace) -> Benchmark:
-    rounds = releases.QUICK_ROUNDS if args.quick else releases.ROUNDS
-    measure = partial(releases.measure, names=args.releases, rounds=rounds)
-    return Benchmark(measure, release_tables.report, releases.judge)
 
 
 def _links(args: argparse.Namespace) -> Benchmark:
@@ -202,12 +194,6 @@ MODES = {
         LONG_LIMIT_S,
         {"nargs": "*", "choices": list(CASES), "metavar": "CASE"},
     ),
-    "--releases": Mode(
-        f"the current code against earlier releases (default: all of {', '.join(releases.WORKLOADS)})",
-        _releases,
-        LONG_LIMIT_S,
-        {"nargs": "*", "choices": list(releases.WORKLOADS), "metavar": "WORKLOAD"},
-    ),
     "--links": Mode(
         "attach time, goodput and reconnects on shaped links, against paho-mqtt with mosquitto; "
         f"`{links.LONE}` is the cost of one message (default: all of {', '.join(links.NAMES)})",
@@ -229,10 +215,6 @@ MODES = {
         "latency and loss of live messages by offered load, and under floods",
         lambda args: Benchmark(live.measure, live_tables.report, live.judge),
         LONG_LIMIT_S,
-    ),
-    "--publish": Mode(
-        "broadcasts between stations over DEALER sockets and over PUB/SUB",
-        lambda args: Benchmark(publish.measure, publish.report),
     ),
     "--clusters": Mode(
         "load per station in a flat group and in composite clusters",

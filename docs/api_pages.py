@@ -19,8 +19,7 @@ PUBLIC_IMPORTS = """\
 | `roamcast.analytics.spark` | The [audit's functions](station-api.md#audit) |
 | `roamcast.transport.codec`, `roamcast.transport.segment` | Those in `__all__`: the links' codecs and log files |
 
-New names outside this list are internal, and may change in any release. The import paths of earlier releases
-[keep working](../reference/upgrades.md#programs)."""
+Names outside this list are internal, and may change in any release."""
 
 ALIASES = """\
 | Type alias | Meaning |

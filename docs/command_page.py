@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import re
 import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -25,8 +24,6 @@ IN_INTRODUCTION = (ANY_STATION, JSON_HELP)
 
 REPEATED_CHARS_MAX = 80
 """If several commands share a longer help text, the later ones link to the first."""
-
-_EARLIER_SPELLING = re.compile(r"The earlier spelling of `(.*)`\.")
 
 
 @dataclass(frozen=True)
@@ -50,12 +47,6 @@ class Command:
             and action.help != argparse.SUPPRESS
         ]
         return sorted(found, key=lambda action: bool(action.option_strings))
-
-    @property
-    def replacement(self) -> str | None:
-        """The name of the command of which this one is an earlier spelling."""
-        match = _EARLIER_SPELLING.fullmatch(self.description)
-        return f"{self.name.split()[0]} {match[1]}" if match else None
 
 
 def with_subcommands(command: Command) -> Iterator[Command]:
@@ -145,8 +136,6 @@ def section(command: Command, first_uses: dict[str, str]) -> Iterator[str]:
 
 def other_spellings(command: Command) -> Iterator[tuple[str, str]]:
     """Yield a row for each other spelling of a command or of its options."""
-    if command.replacement:
-        yield f"`{command.name}`", link(command.replacement)
     for alias in command.aliases:
         yield f"`{command.name.rpartition(' ')[0]} {alias}`", link(command.name)
     for action in command.arguments:
@@ -163,7 +152,6 @@ def commands_page() -> Iterator[str]:
     yield from ("# Commands", INTRODUCTION)
     first_uses: dict[str, str] = {}
     for command in commands:
-        if not command.replacement:
-            yield from section(command, first_uses)
+        yield from section(command, first_uses)
     yield "## Other spellings"
     yield markdown_table(["Spelling", "Stands for"], (row for each in commands for row in other_spellings(each)))

@@ -19,7 +19,6 @@ from roamcast.mh_agent.events import (
     SubscriptionState,
 )
 from roamcast.mh_agent.receipt import Receipt, ReceiptState
-from roamcast.mh_agent.released_paths import MOVED
 from roamcast.mh_agent.state.log import StateStore
 from roamcast.mh_agent.status import AgentState, Status
 from roamcast.middleware.errors import Error, LocalProtocolError
@@ -32,7 +31,6 @@ from roamcast.middleware.mobile_host.errors import (
     StateError,
 )
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.released_paths import redirect
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.credential import add_secret_key, generate_keys
 from roamcast.transport.identity.curve import CurveKeys
@@ -77,8 +75,6 @@ __all__ = [
     "add_secret_key",
     "generate_keys",
 ]
-
-redirect(__name__, MOVED)
 
 
 def __getattr__(name: str) -> Any:

@@ -2,7 +2,8 @@
 
 One lock guards the core. Each call of the application is a tick of its own, and what it changed is written before it
 returns. Messages are synced at once; acknowledgements are synced before a frame reports them. A resume token that
-covers new messages is synced in the tick that receives them, before the application can take one.
+covers new messages is synced in the tick that receives them, before the application can take one, unless the
+station is alone (see `middleware/mobile_host/resume_token.py`).
 
 One background thread opens connections, reads frames and runs the timers. It holds the lock except while it waits. A
 call of the application sends its own frames, unless they have to wait (see `network/pending.py`).
@@ -45,7 +46,7 @@ from roamcast.middleware.mobile_host.redelivery import UNKNOWN_BOOT
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Queued
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import VERSION_1_7, DownFrame, Reset, Uack, Welcome
+from roamcast.middleware.model.host_frames import DownFrame, Reset, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.free_descriptors import OUT_OF_FILES, SHORTAGE
 from roamcast.transport.identity.credential import Credential
@@ -71,7 +72,7 @@ _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
 _NEEDS_NO_SYNC: Final = frozenset({do.Receipt, do.Report, do.SendLive})
 _OFFLINE: Final = (Phase.OFF, Phase.ENDED)
-_WARNINGS: Final = ("bad-frame", "replaced", "state-lost", "ended", "deadline-capped")
+_WARNINGS: Final = ("bad-frame", "station-too-old", "replaced", "state-lost", "ended", "deadline-capped")
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
@@ -180,7 +181,6 @@ class Driver:
             rng=random.SystemRandom(),
             ephemeral=self._ephemeral,
             boot=boot,
-            version=VERSION_1_7,
             key=credential.keys.public,
             opened=self.instant(),
         )
@@ -429,7 +429,8 @@ class Driver:
             # power may then fail. Without the token's new `past`, the next run could resume at a station that lacks
             # that event. Without a session's first marks, it would not know that the events which come again may have
             # been given before. Those marks name the system's boot; see middleware/mobile_host/redelivery.py.
-            if (sync and not defer) or self.state.past != past or self.state.boot_is_unsynced:
+            has_new_past = self.state.past != past and not self.core.session.is_station_alone
+            if (sync and not defer) or has_new_past or self.state.boot_is_unsynced:
                 self.state.sync()
         except Exception as error:  # an application's store may raise anything
             if self.state.repairable:

@@ -20,4 +20,4 @@ class NotOpen(AgentClosed, AttributeError):
 
 
 class StateOpenError(StateWriteError, OSError):
-    """The state could not be written at the start. An OSError too, which earlier releases raise in this situation."""
+    """The state could not be written at the start. An OSError too, like other failures to open a file."""

@@ -1,7 +1,7 @@
 """The events that an application receives, and their conversion from the protocol core's deliveries.
 
 Every field has a default, so that a test can make an event from keywords: `Message(sender="ada", body="hello")`. The
-`ack` of such an event does nothing. The fields of release 0.1.0 keep their places, so each class adds new ones last.
+`ack` of such an event does nothing. Applications may pass fields by position, so each class adds new ones last.
 """
 
 from __future__ import annotations
@@ -10,8 +10,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from roamcast.mh_agent.errors import AgentClosed as AgentClosed  # import path of release 0.1.0
-from roamcast.mh_agent.receipt import Receipt as Receipt  # import path of release 0.1.0
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
 from roamcast.middleware.model.payloads import is_bare, split

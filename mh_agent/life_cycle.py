@@ -168,9 +168,6 @@ def _advance(drain: DrainProgress, core: AgentCore) -> Step:
     if drain.confirmation is None:
         if not (_is_delivered(drain, core) and drain.has_passed_older()):
             return "receive"
-        if drain.backlog is not None and drain.backlog.end is None:  # the station's silence has confirmed everything
-            drain.is_complete = True
-            return "end"
         drain.confirmation = BacklogMark(core.session)
     drain.is_complete = _is_answered(drain.confirmation, core) and not core.session.outbox
     return "end" if drain.is_complete else "wait"
@@ -182,11 +179,7 @@ def _is_delivered(drain: DrainProgress, core: AgentCore) -> bool:
         if not (core.session.is_open and drain.is_flushed()):
             return False
         drain.backlog = BacklogMark(core.session)
-    if not _is_answered(drain.backlog, core):
-        return False
-    if drain.backlog.end is None:  # an older station, whose silence must do
-        return core.drained
-    return drain.backlog.is_acknowledged and not core.parking.undelivered
+    return _is_answered(drain.backlog, core) and drain.backlog.is_acknowledged and not core.parking.undelivered
 
 
 def _is_answered(mark: BacklogMark, core: AgentCore) -> bool:

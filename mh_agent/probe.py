@@ -21,7 +21,7 @@ from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import (
-    PROTOCOL_VERSION,
+    PROBE_VERSION,
     DownFrame,
     Hello,
     Move,
@@ -145,7 +145,7 @@ class _Inquiry:
 
     def _ask(self, dealer: zmq.Socket[bytes], last: int) -> None:
         hello = Hello(
-            version=PROTOCOL_VERSION,
+            version=PROBE_VERSION,
             name=self._name,
             incarnation=self._image.incarnation,
             ephemeral=False,

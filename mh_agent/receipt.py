@@ -44,8 +44,8 @@ class Receipt:
             - `dropped`: a live message was dropped here or by the station, possibly after reaching some hosts; or
               an agent without state was closed before it could send the message.
 
-        reason: The cause of a refusal or a drop: `not-attached`, `congested`, `expired`, `closed`, `no-headers`, or
-            the station's reason.
+        reason: The cause of a refusal or a drop: `not-attached`, `congested`, `expired`, `closed`, or the station's
+            reason.
         number: The host's sequence number for the message; negative for a live message. It changes if the host
             continues as a new incarnation.
         id: The message's `Message.id`, or None while the agent does not know it.

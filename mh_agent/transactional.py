@@ -68,7 +68,7 @@ class TransactionalAgent(Agent):
         self._driver.on_rollback = callback
 
     def keep_subscriptions(self) -> None:
-        """Keep the subscriptions and their waiting messages after a rollback. Stations up to 0.3.0 ignore this."""
+        """Keep the subscriptions and their waiting messages after a rollback."""
         self._driver.tick(AgentCore.keep_subscriptions)
 
     def save_stations(self, listed: Sequence[StationAddress]) -> None:

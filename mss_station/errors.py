@@ -154,6 +154,3 @@ class StoreWentBack(StoreError):
 
 class DirectoryInUse(StoreError):
     """Another process holds the lock of the station's directory."""
-
-
-WrongUse = UsageError  # released name

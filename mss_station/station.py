@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.effects import Notice
@@ -37,7 +37,6 @@ from roamcast.mss_station.net.listeners import Listeners, open_listeners
 from roamcast.mss_station.net.live import LivePort
 from roamcast.mss_station.net.live_budget import LiveBudget
 from roamcast.mss_station.net.peers import PeerPort
-from roamcast.mss_station.net.pubsub import PublishPort, PublishSockets
 from roamcast.mss_station.requests.handlers import CommandHandlers
 from roamcast.mss_station.requests.status import StatusReport
 from roamcast.mss_station.runtime.bootstrap import (
@@ -73,6 +72,7 @@ from roamcast.mss_station.services.unknown_keys import UnknownKeys
 from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.setup import damage, join_files
+from roamcast.mss_station.setup.upgrade_wait import UpgradeWait
 from roamcast.mss_station.store import STORE_NAME, Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
@@ -88,6 +88,9 @@ from roamcast.transport.identity.endpoints import BadEndpoint, normalise
 from roamcast.transport.real_threads import check_real_threads
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.version import package_version
+
+if TYPE_CHECKING:
+    from roamcast.mss_station.monitoring.routes import Site
 
 LINGER_MS: Final = 250
 """The time for which the last frames of a station that has sent its hosts away may stay queued in its sockets."""
@@ -172,6 +175,7 @@ class Station:
             raise UsageError(f"the HTTP address {http!r} must be {HTTP_WANTED}")
         self._on_health = on_health
         self._observers: list[Callable[[Snapshot], object]] = []
+        self._site: Site | None = None
         self.ready = threading.Event()
         """An event that is set once hosts and peers can connect."""
         self._path = Path(path)
@@ -195,6 +199,8 @@ class Station:
     def run(self) -> None:
         """Serve hosts and peers in the calling thread until `stop` is called.
 
+        After an upgrade, this first waits until no peer runs an older release, and only then migrates the store.
+
         Raises:
             CannotBind: An endpoint cannot be bound.
             ControlError: The control socket cannot be created.
@@ -209,6 +215,10 @@ class Station:
             stack.callback(self._mailbox.close, "this station has stopped")
             join_files.check_not_half_replaced(self._path, self._local.config.info)
             stack.enter_context(damage.remembering(self._path, self._local.config.info))
+            self._warn_about_directory()
+            self._open_observers(stack)  # first, so that probes are answered while a large store opens
+            if not self._await_upgrade():
+                return
             engine = self._engine = self._assemble(stack)
             damage.unmark(self._path)
             self._mailbox.open(engine.loop.wake)
@@ -225,8 +235,8 @@ class Station:
         """Make `run` finish its current tick and return. Safe at any time, from any thread or a signal handler.
 
         Args:
-            flush: With `settings/failover` on, first send the attached hosts to other stations, and wait up to two
-                seconds for a peer to store this station's messages. A later call with False ends that wait.
+            flush: If the station has peers, first send the attached hosts to them, and wait up to two seconds for one
+                of them to store this station's messages. A later call with False ends that wait.
         """
         self._stopping = True
         if self._engine is not None:
@@ -291,9 +301,7 @@ class Station:
 
     def _assemble(self, stack: ExitStack) -> Engine:
         """Build the station bottom-up. `stack` closes the parts in reverse order."""
-        self._warn_about_directory()
         own = self._local.config.info
-        self._open_observers(stack)  # first, so that probes are answered while a large store opens
         with long_lived():
             state = self._load_state(stack)
         loop = stack.enter_context(closing(EventLoop(self._clock)))
@@ -323,7 +331,24 @@ class Station:
             # Other commands should not pay for importing the HTTP server and prometheus_client.
             from roamcast.mss_station.monitoring.routes import serving
 
-            self._observers.append(stack.enter_context(serving(endpoint, self._clock.now)).publish)
+            self._site = stack.enter_context(serving(endpoint, self._clock.now))
+            self._observers.append(self._site.publish)
+
+    def _await_upgrade(self) -> bool:
+        """Wait while a peer's older release forbids the store's migration. Return False if stopped meanwhile."""
+
+        def report(health: Health) -> None:
+            if self._site is not None:
+                self._site.waiting = health
+            if self._on_health is not None:
+                self._on_health(health)
+
+        config = self._local.config
+        wait = UpgradeWait(self._path, config, alone=self._alone, is_stopping=lambda: self._stopping, report=report)
+        may_open = wait.run()
+        if self._site is not None:
+            self._site.waiting = None
+        return may_open
 
     def _warn_about_directory(self) -> None:
         if (kind := network_filesystem(self._path)) is not None:
@@ -408,16 +433,6 @@ class Station:
             streams=lambda: state.current.core.stream_counters,
         )
         live = LivePort(links, metrics, clock, LiveBudget(lambda: state.current.core.live_sends))
-        pubsub = PublishPort(
-            links=links,
-            metrics=metrics,
-            clock=clock,
-            sockets=PublishSockets(listeners.context, lambda: local.config, listeners.stations.addresses),
-            own=own.slot,
-            threshold=lambda: int(group_setting(registry, "publish-peers")),
-            peer_keys=registry.peer_keys,
-        )
-        stack.callback(pubsub.close)
         peers = PeerPort(
             socket=listeners.stations,
             links=links,
@@ -426,7 +441,6 @@ class Station:
             dismissal_of=auth.dismissal_of,
             remember=state.peers_seen.remember,
             live=live,
-            pubsub=pubsub,
             guard=listeners.guards[STATIONS],
         )
         hosts = HostPort(
@@ -438,7 +452,7 @@ class Station:
             budget=live.budget,
             guard=listeners.guards[HOSTS],
         )
-        loop.every_second(peers.maintain)
+        loop.every_second(live.send_clocks)
         return _Network(listeners, hosts, peers)
 
     def _build_engine(self, state: _State, loop: EventLoop, network: _Network, mail: MailService) -> Engine:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from roamcast.middleware import released_fields
 from roamcast.transport.wire.host import DOWN, UP, decode_down, encode_down, encode_up
 from roamcast.transport.wire.host_fast import decode_item, decode_up, encode_item, encode_msg
 from roamcast.transport.wire.join import (
@@ -35,6 +34,3 @@ __all__ = [
     "encode_peer",
     "encode_up",
 ]
-
-# Programs written for release 0.1.0 import this module, and use the field names of that release on decoded frames.
-released_fields.restore_attributes()

@@ -14,7 +14,7 @@ ITEM_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
 UP_FRAME_BYTES_MAX = BODY_BYTES_MAX + OVERHEAD_BYTES_MAX
 
 MSG_BYTES_MAX = ITEM_BYTES_MAX + OVERHEAD_BYTES_MAX
-"""A MSG frame without the fields of host link 1.3. It is the largest frame that older agents accept."""
+"""A MSG frame without `skipped` and `clock`."""
 
 SKIPPED_MAX = 8_192
 """Triples in `Msg.skipped`. Each takes at most 21 bytes."""

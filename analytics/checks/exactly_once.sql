@@ -181,6 +181,15 @@ SELECT l.client, d.message
 FROM {{ ref('deliveries') }} d JOIN {{ ref('lineage') }} l ON l.ancestor = d.client
 WHERE l.client <> l.ancestor AND d.acked
 
+-- view received_from_lost_station
+-- One row for each client and each resent message that it has acknowledged under the id of an entry beyond the cut of a
+-- lost station. If that station had suppressed the surviving entry as a duplicate, the client's token covers it too.
+SELECT d.client, kept.message
+FROM {{ ref('deliveries') }} d
+JOIN {{ ref('messages') }} gone ON gone.message = d.message AND NOT gone.is_within_cut
+JOIN {{ ref('messages') }} kept ON kept.client = gone.client AND kept.number = gone.number AND kept.is_within_cut
+WHERE d.acked AND kept.kind = gone.kind
+
 -- table undelivered if any('mismatched_messages', 'is_required AND (acks = 0 OR claimed = 0)')
 -- One row for each client and each message that it must receive and has not acknowledged. `by_journal` marks a
 -- message that the stations' logs do not show as delivered, although the client's journal has it or never records its
@@ -202,6 +211,9 @@ WITH unacknowledged AS (
     FROM {{ ref('mismatched_messages') }} b
     {% if any('client_starts', 'turn > line') %}
     ANTI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
+    {% endif %}
+    {% if lost and any('aliases') %}
+    ANTI JOIN {{ ref('received_from_lost_station') }} r ON r.client = b.client AND r.message = b.message
     {% endif %}
     {% if any('journals') %}
     LEFT JOIN (

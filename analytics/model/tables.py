@@ -46,7 +46,7 @@ MESSAGES = _schema(
     ("wall", _i64),
     ("origin", pa.bool_()),
 )
-"""One row per message, sorted by (slot, n). `client`: the sender. `number`: the sender's sequence number. `place`:
+"""One row per log entry, sorted by (slot, n). `client`: the sender. `number`: the sender's sequence number. `place`:
 where the sender sent it. Presence has no sender: its `number` is the connection attempt, and its `place` is the rank of
 the host's incarnation. `wall`: the time of the origin station's `order` event, else of the earliest one. `origin`:
 whether the origin station's log has the message."""

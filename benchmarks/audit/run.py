@@ -1,4 +1,4 @@
-"""CPU time and peak memory of `roamcast-audit` on both engines, beside a bare Spark job and earlier releases."""
+"""CPU time and peak memory of `roamcast-audit` on both engines, beside a bare Spark job."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 from datetime import date, timedelta
 from itertools import product
 from multiprocessing import get_context
@@ -25,15 +25,13 @@ from benchmarks.rig.plan import Plan
 from roamcast.analytics import cli
 from tests.support import spark_event_log, synthetic_logs
 from tests.support.cpu import watch
-from tests.support.release import RELEASE_0_3, RELEASE_0_5, ROOT, export
 from tests.support.synthetic_logs import Shape
+
+ROOT = Path(__file__).resolve().parents[2]
 
 SPARK = "spark"
 LOCAL = "local"
 ENGINES = (SPARK, LOCAL)
-RELEASED = "spark, 0.3.0"
-PREVIOUS = {SPARK: "spark, 0.5.0", LOCAL: "local, 0.5.0"}
-"""The names of the runs of release 0.5.0, by engine."""
 
 HEAP = "--driver-memory=1g"
 MASTER = "local[2,4]"
@@ -73,23 +71,20 @@ def fleet(order_events: int) -> Shape:
     )
 
 
-def audit(
-    logs: Path, engine: str, day: str = "all", rows: bool = False, times_tasks: bool = False, code: Path = ROOT
-) -> Json:
+def audit(logs: Path, engine: str, day: str = "all", rows: bool = False, times_tasks: bool = False) -> Json:
     """Run the command on the logs, and return its cost.
 
     A `day` continues from the state of the day before. With `rows`, its warehouse gets a row per delivery.
-    `times_tasks` makes Spark log its events, which costs a little. `code` may be an exported release, which has
-    an output directory of its own.
+    `times_tasks` makes Spark log its events, which costs a little.
     """
-    out, printed = _output_of(logs, code), logs.with_name(f"{logs.name}-{engine}.txt")
+    out, printed = _output_of(logs), logs.with_name(f"{logs.name}-{engine}.txt")
     arguments = ["roamcast.analytics.cli", f"--logs={logs}", f"--out={out}", f"--date={day}"]
     arguments += [] if rows else [NO_ROWS]
     arguments += ["--engine=local"] if engine == LOCAL else [f"--master={MASTER}"]
     events = logs.with_name(f"{logs.name}-events")
-    cost = _cost(arguments, printed, spark_event_log.options(events) if times_tasks else (), code)
+    cost = _cost(arguments, printed, spark_event_log.options(events) if times_tasks else ())
     report = json.loads((out / day / "report.json").read_text())
-    if code == ROOT and any(report["coverage"]["inferred"].values()):
+    if any(report["coverage"]["inferred"].values()):
         raise ChildFailed(f"the generated logs must count every delivery. {report['coverage']['sentence']}")
     if day == "all":
         shutil.rmtree(out)
@@ -101,34 +96,10 @@ def audit(
     }
 
 
-def compare(logs: Path, engine: str, day: str, rows: bool, previous: Path, rounds: int) -> Json:
-    """Audit a day with the current code and with release 0.5.0 in turn, and return each one's median run by CPU time.
-
-    Every run starts from the same output directory, and leaves it as it was.
-    """
-    runs: dict[str, list[Json]] = {engine: [], PREVIOUS[engine]: []}
-    for _, (name, code) in product(range(rounds), zip(runs, (ROOT, previous), strict=True)):
-        with _restored(_output_of(logs, code)):
-            runs[name].append(audit(logs, engine, day, rows, code=code))
-    return {name: sorted(costs, key=lambda cost: cost["cpu_s"])[rounds // 2] for name, costs in runs.items()}
-
-
-@contextmanager
-def _restored(folder: Path) -> Iterator[None]:
-    folder.mkdir(exist_ok=True)
-    saved = shutil.copytree(folder, folder.with_name(f"{folder.name}-saved"), symlinks=True)
-    yield
-    shutil.rmtree(folder)
-    saved.rename(folder)
-
-
-def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = (), code: Path = ROOT) -> Json:
+def _cost(arguments: Sequence[str], printed: Path, submit_options: Sequence[str] = ()) -> Json:
     """Run a Python module, and return the cost of its whole process tree."""
     command = [sys.executable, "-m", *arguments]
     variables = {"PYSPARK_SUBMIT_ARGS": shlex.join([HEAP, *submit_options, "pyspark-shell"])}
-    variables["PYTHONDONTWRITEBYTECODE"] = ""  # otherwise only an exported release might have to compile its source
-    if code != ROOT:
-        variables["PYTHONPATH"] = str(code)
     begin = time.monotonic()
     with (
         printed.open("wb") as output,
@@ -170,8 +141,8 @@ def uploads(shape: Shape, logs: Path) -> Iterator[str]:
     shutil.rmtree(written)
 
 
-def _output_of(logs: Path, code: Path = ROOT) -> Path:
-    return logs.with_name(f"{logs.name}-out" if code == ROOT else f"{logs.name}-out-{code.name}")
+def _output_of(logs: Path) -> Path:
+    return logs.with_name(f"{logs.name}-out")
 
 
 def _write(shape: Shape, logs: Path) -> None:
@@ -179,38 +150,23 @@ def _write(shape: Shape, logs: Path) -> None:
         pool.submit(synthetic_logs.write, shape, logs).result()
 
 
-def _released_code(commit: str, workdir: Path) -> Path:
-    try:
-        return export(commit, workdir / commit)
-    except (OSError, subprocess.CalledProcessError):
-        raise ChildFailed("the comparison with earlier releases needs git and a clone with the full history") from None
-
-
 def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     """Measure every case, or one night with `order_events`. Spark runs only those that show its own costs."""
     logs = workdir / "logs"
-    released, previous = (ROOT if order_events else _released_code(c, workdir) for c in (RELEASE_0_3, RELEASE_0_5))
     cases: Json = {}
 
     def run(name: str, shape: Shape, day: str = synthetic_logs.FIRST_DAY) -> None:
         cases[name] = {"order_events": shape.messages * shape.stations // shape.days}
         for engine in ENGINES if name in (SMALL_NIGHT, LARGE_NIGHT, WITH_ROWS, CHOSEN) else (LOCAL,):
             rows = name in (SMALL_NIGHT, WITH_ROWS)
-            if name in (SMALL_NIGHT, LARGE_NIGHT):
-                costs = compare(logs, engine, day, rows, previous, plan.repeats if engine == LOCAL else 1)
-            else:
-                costs = {engine: audit(logs, engine, day, rows, (name, engine) == (CHOSEN, SPARK))}
-            cases[name] |= costs
-            for label, cost in costs.items():
-                plan.progress(f"{name} on {label}: {cost['cpu_s']:.1f} s of CPU time")
+            cost = cases[name][engine] = audit(logs, engine, day, rows, (name, engine) == (CHOSEN, SPARK))
+            plan.progress(f"{name} on {engine}: {cost['cpu_s']:.1f} s of CPU time")
 
     def run_nights(shape: Shape, names: dict[int, str]) -> None:
         for number, day in enumerate(uploads(shape, logs), 1):
             if number in names:
                 run(names[number], shape, day)
                 continue
-            if SMALL_NIGHT in names.values():  # a release may be unable to read the state of later code
-                audit(logs, LOCAL, day, code=previous)
             with redirect_stdout(io.StringIO()) as printed, redirect_stderr(printed):  # a new process costs more
                 options = [f"--logs={logs}", f"--out={_output_of(logs)}", f"--date={day}", "--engine=local", NO_ROWS]
                 if code := cli.main(options):
@@ -219,8 +175,7 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
 
     def clear() -> None:
         shutil.rmtree(logs)
-        for code in (ROOT, released, previous):
-            shutil.rmtree(_output_of(logs, code), ignore_errors=True)
+        shutil.rmtree(_output_of(logs), ignore_errors=True)
 
     bare = _cost(["benchmarks.audit.bare_job", MASTER], workdir / "bare.txt")
     plan.progress(f"bare job: {bare['cpu_s']:.1f} s of CPU time")
@@ -230,8 +185,6 @@ def measure(workdir: Path, plan: Plan, order_events: int = 0) -> Json:
     for name, shape in chosen.items():
         _write(shape, logs)
         run(name, shape)
-        if name == LARGE_NIGHT:
-            cases[name][RELEASED] = audit(logs, SPARK, synthetic_logs.FIRST_DAY, code=released)
         if name == MANY_HOSTS:
             run(WITH_ROWS, shape)
         clear()

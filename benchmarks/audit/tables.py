@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import product
 from typing import NamedTuple
 
 from benchmarks.audit.run import (
@@ -16,8 +15,6 @@ from benchmarks.audit.run import (
     MANY_HOSTS,
     MANY_STATIONS,
     NIGHTS,
-    PREVIOUS,
-    RELEASED,
     SMALL_NIGHT,
     SPARK,
     WITH_ROWS,
@@ -39,12 +36,8 @@ def limits(results: Json) -> Iterator[Limit]:
     if CHOSEN in cases:
         return
     large, with_rows = cases[LARGE_NIGHT][SPARK], cases[WITH_ROWS][SPARK]
-    small, released = cases[SMALL_NIGHT][SPARK], cases[LARGE_NIGHT][RELEASED]
+    small = cases[SMALL_NIGHT][SPARK]
     yield Limit(f"{SMALL_NIGHT}: CPU against the bare job, ratio", small["cpu_s"] / results["bare_job"]["cpu_s"], 1.6)
-    yield Limit(f"{LARGE_NIGHT}: CPU against release 0.3.0, ratio", large["cpu_s"] / released["cpu_s"], 0.7)
-    for name, engine in product((SMALL_NIGHT, LARGE_NIGHT), ENGINES):
-        ratio = cases[name][engine]["cpu_s"] / cases[name][PREVIOUS[engine]]["cpu_s"]
-        yield Limit(f"{name}: CPU on {engine} against release 0.5.0, ratio", ratio, 1.1)
     for process, most_mib in (("driver", 100), ("worker", 200)):
         added = with_rows[f"{process}_mib"] - large[f"{process}_mib"]
         yield Limit(f"{WITH_ROWS}: {process} above the large night, MiB", added, most_mib)
@@ -89,7 +82,7 @@ def report(results: Json) -> str:
             f"{case[engine]['cpu_s'] / results['bare_job']['cpu_s']:.2f}",
         ]
         for name, case in results["audit"].items()
-        for engine in (*ENGINES, *PREVIOUS.values(), RELEASED)
+        for engine in ENGINES
         if engine in case
     ]
     notes = [
@@ -106,7 +99,6 @@ def report(results: Json) -> str:
         notes.append(f"Spark audited {rate:,.0f} order events per core-hour.")
         notes.append(f"No task ran for {none:.0%} of the time, one for {one:.0%}, and several for {several:.0%}.")
     else:
-        notes.append("On the local engine, the current code and release 0.5.0 take turns, and the median run counts.")
         notes.append(f"A million rows of deliveries add {rows_cpu_s(results, LOCAL):.1f} s on the local engine.")
     checked = [
         [limit.name, f"{limit.value:.2f}", f"{limit.most:g}", "" if limit.value <= limit.most else "EXCEEDED"]

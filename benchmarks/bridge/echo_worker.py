@@ -1,4 +1,4 @@
-"""Answer rows with any release's worker, from the first line of input to its end. Usage: echo_worker.py URL ORDER"""
+"""Answer rows with a worker, from the first line of input to its end. Usage: echo_worker.py URL ORDER"""
 
 import sys
 import threading
@@ -13,7 +13,7 @@ def handle(db: Connection, row: InboxRow) -> None:
 
 
 def main(url: str, order: str) -> None:
-    worker = Worker(url, handle, fair=True) if order == "fair" else Worker(url, handle)  # 0.4.0 lacks the argument
+    worker = Worker(url, handle, fair=order == "fair")
     print("ready", flush=True)
     sys.stdin.readline()
     threading.Thread(target=worker.run, daemon=True).start()

@@ -1,1 +1,1 @@
-"""The recommended deployment at full size: three stations with failover, a large fleet, and the bridge."""
+"""The recommended deployment at full size: three stations, a large fleet, and the bridge."""

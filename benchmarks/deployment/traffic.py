@@ -20,7 +20,6 @@ from benchmarks.rig.child import Handler, Json, serve_between
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import VERSION_1_7
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station.config.profiles import BACKEND
 
@@ -51,7 +50,6 @@ class RoamingFleet(AgentFleet):
                 image=AgentImage(),
                 settings=AgentSettings(),
                 rng=random.Random(host_spec["name"]),
-                version=VERSION_1_7,
             )
             host.due = now() + index * START_INTERVAL
             self._timers[index] = host.due, index

@@ -13,7 +13,7 @@ from benchmarks.rig.verdict import Verdict, summed
 P99_LIMITS_MS = (100, 1_000)
 DRAIN_S_MAX = 1.0
 PAUSE_S_MAX = 3.0
-"""With failover: the silence after which agents leave a station, and its peers count it as down."""
+"""The silence after which agents leave a station, and its peers count it as down."""
 
 
 def is_sustained(step: Json, p99_ms: float = max(P99_LIMITS_MS)) -> bool:

@@ -1,6 +1,6 @@
 """The cost of a backlog: a station's memory, restart time and longest tick, and a host's wait for its first message.
 
-Each measurement has three station processes with failover on. One minimal host sends the broadcasts.
+Each measurement has three station processes. One minimal host sends the broadcasts.
 """
 
 from __future__ import annotations
@@ -82,8 +82,6 @@ def _wake(agent: Agent) -> float:
 def _group(workdir: Path, absent: Sequence[Placement], agents: Sequence[str] = ()) -> Iterator[StationGroup]:
     with closing(StationGroup(workdir, 3, [SENDER, *absent], agents)) as group:
         group.wait_linked()
-        group.config_set("settings/failover", "on")
-        _wait_all(group, lambda log: log["failover"], "the setting failover to replicate")
         yield group
 
 

@@ -1,4 +1,4 @@
-"""Outages of one of three stations with failover on and otherwise default settings. Each station has one agent."""
+"""Outages of one of three stations with default settings. Each station has one agent."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 from benchmarks.failover import outage_load
 from benchmarks.rig.child import Json
 from examples.support.cluster import Cluster, Station
-from examples.support.commands import CommandFailed, launch_script, station_command
+from examples.support.commands import CommandFailed, launch_script
 from roamcast.mh_agent import Agent, Message, Receipt
 from roamcast.mss_station.testing import wait_for
 from roamcast.mss_station.testing.fault_proxy import Proxy
@@ -73,8 +73,6 @@ def measure(workdir: Path, fault: str) -> Json:
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(workdir, 3, proxies=fault == "cut-off", launch=launch_script))
         cluster.enrol([f"host{station.slot}" for station in cluster.stations])
-        station_command("config", "set", cluster.stations[0].directory, "settings/failover", "on")
-        wait_for(lambda: all(map(_has_failover, cluster.stations)), "the setting failover to replicate")
         clients = [
             stack.enter_context(closing(AgentClient(index, credential)))
             for index, credential in enumerate(cluster.credentials.values())
@@ -82,11 +80,6 @@ def measure(workdir: Path, fault: str) -> Json:
         for client, station in zip(clients, cluster.stations, strict=True):
             client.place(station)
         return outage_load.run(clients, _steps(cluster, fault))
-
-
-def _has_failover(station: Station) -> bool:
-    status = station.status()
-    return status is not None and bool(status["failover"]["enabled"])
 
 
 def _steps(cluster: Cluster, fault: str) -> list[Callable[[], object]]:

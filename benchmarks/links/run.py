@@ -30,7 +30,7 @@ LONE = "lone"
 """The name that selects the cost of one message, in place of a link."""
 LONE_SYSTEMS: dict[str, Serve] = {
     "Roamcast": serve_roamcast,
-    "Roamcast with failover": partial(serve_roamcast, failover=True),
+    "Roamcast, three stations": partial(serve_roamcast, stations=3),
     "MQTT": serve_mqtt,
 }
 NAMES = [*LINKS, LONE]

@@ -32,12 +32,9 @@ class Server:
 
 
 @contextmanager
-def serve_roamcast(workdir: Path, injector: FaultInjector, failover: bool = False) -> Iterator[Server]:
-    """Run a station that the mobile host reaches only through the shaped link, or three with `failover`."""
-    stations, settings = (3, {"failover": "on"}) if failover else (1, {})
-    with closing(
-        LocalGroup(stations, hosts=[MOBILE, FIXED], settings=settings, directory=workdir, proxies=False)
-    ) as group:
+def serve_roamcast(workdir: Path, injector: FaultInjector, stations: int = 1) -> Iterator[Server]:
+    """Run stations, the first of which the mobile host reaches only through the shaped link."""
+    with closing(LocalGroup(stations, hosts=[MOBILE, FIXED], directory=workdir, proxies=False)) as group:
         for each in group.stations:
             each.launch = launch_script
         station = group.stations[0]

@@ -21,7 +21,7 @@ from benchmarks.servers import mosquitto, nats_server
 from examples.support.debian_packages import nats_can_sync
 
 IDLE_S = 5.0
-"""The time over which idle servers are measured: one heartbeat interval of the stations."""
+"""The time over which idle servers are measured, which covers several heartbeats of the stations."""
 
 
 def measure(workdir: Path, plan: Plan, options: Options) -> Json:

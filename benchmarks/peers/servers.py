@@ -129,8 +129,6 @@ def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entran
     light = [*idle, *(host for part in _fleet_parts(case) for host in part)]
     group = stack.enter_context(closing(StationGroup(workdir, entrant.servers, light, names, subscribed={TOPIC: []})))
     group.wait_linked()
-    if case.replicated:
-        group.configure("failover", "on")  # this implies two copies
     if idle:
         attach(stack, group.fleet())
     return Servers([station.pid for station in group.stations], group.station_ids, "roamcast_load", group)

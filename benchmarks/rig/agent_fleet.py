@@ -29,7 +29,7 @@ from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Di
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reassembly, split
-from roamcast.middleware.model.host_frames import VERSION_1_7, Data, TopicData, UpFrame, Welcome
+from roamcast.middleware.model.host_frames import Data, TopicData, UpFrame, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.runs import coalesce
 from roamcast.middleware.model.settings import SECOND
@@ -66,7 +66,6 @@ class Host:
             image=AgentImage(),
             settings=AgentSettings(),
             rng=random.Random(host_spec["name"]),
-            version=VERSION_1_7,
         )
         self.due: int | None = None
         self.is_open = False

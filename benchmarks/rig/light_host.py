@@ -1,12 +1,14 @@
 """Minimal hosts for load generation, so that a benchmark measures the station and not the agents.
 
-`StationHost` speaks the host link. Like an agent, it acknowledges every 128 messages or after 1 s; it pings every 5 s
-and counts lost frames. All hosts receive the same broadcast frames, so a frame is decoded once and then recognised by
-its first bytes. `BareHost` talks to the bare relay. Each body starts with its send time in monotonic nanoseconds.
+`StationHost` speaks the host link. Like an agent, it acknowledges every 128 messages, after a quarter of the window's
+bytes, or after 1 s; it pings every 5 s and counts lost frames. All hosts receive the same broadcast frames, so a frame
+is decoded once and then recognised by its first bytes. `BareHost` talks to the bare relay.
+Each body starts with its send time in monotonic nanoseconds.
 """
 
 from __future__ import annotations
 
+import math
 import struct
 import time
 from abc import ABC, abstractmethod
@@ -17,14 +19,17 @@ from typing import Any
 import zmq
 
 from benchmarks.rig.relay import HELLO
+from roamcast.middleware.model.fragments import Fragment, Reassembly
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
     Ack,
     Data,
     Hello,
+    LinkOptions,
     Msg,
     Ping,
     Pong,
+    Progress,
     TopicData,
     Uack,
     UpFrame,
@@ -162,7 +167,10 @@ class StationHost(LightHost):
         self._ack_at = ack_at
         self._cursor = self._acked = 0
         self._number = 0
+        self._reassembly = Reassembly()
         self._ack_every = 128
+        self._ack_bytes = math.inf
+        self._unacked_bytes = 0
         self.head_bytes: int | None = HEAD_BYTES
         """Length of the prefix that identifies a frame; None uses the whole frame."""
 
@@ -199,7 +207,8 @@ class StationHost(LightHost):
         counts.header_bytes += parsed.header_bytes
         if self.latencies is not None:
             self.note(parsed.sent_ns)
-        if self._cursor - self._acked >= self._ack_every:
+        self._unacked_bytes += len(data)
+        if self._cursor - self._acked >= self._ack_every or self._unacked_bytes >= self._ack_bytes:
             self.acknowledge()
         elif self not in self._ack_at:
             self._ack_at[self] = time.monotonic() + ACK_S
@@ -215,26 +224,31 @@ class StationHost(LightHost):
             if len(self._frames) > FRAMES_KNOWN_MAX:
                 self._frames.popitem(last=False)
             return parsed
-        if isinstance(frame, Welcome):
+        if isinstance(frame, Fragment):
+            if (whole := self._reassembly.add(frame)) is not None:
+                self.receive(whole)
+        elif isinstance(frame, Welcome):
             self.open = True
             self._cursor = self._acked = frame.at
             self._ack_every = min(256, frame.window_entries // 4)
             self.acknowledge()
-        elif not isinstance(frame, (Uack, Pong)):
+        elif isinstance(frame, LinkOptions):
+            self._ack_bytes = frame.window_bytes / 4
+        elif not isinstance(frame, (Uack, Pong, Progress)):
             self.counts.other.append(str(frame))
         return None
 
     def acknowledge(self) -> None:
         """Acknowledge everything received."""
         self._ack_at.pop(self, None)
-        self._acked = self._cursor
+        self._acked, self._unacked_bytes = self._cursor, 0
         self.counts.acks += 1
         self.send_frame(encode_up(Ack(1, self._cursor)))
 
     def ping(self) -> None:
         """Send a PING, which also acknowledges."""
         self._ack_at.pop(self, None)
-        self._acked = self._cursor
+        self._acked, self._unacked_bytes = self._cursor, 0
         self.counts.acks += 1
         self.send_frame(encode_up(Ping(1, self._cursor)))
 

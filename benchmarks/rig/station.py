@@ -19,7 +19,7 @@ from benchmarks.rig.figures import percentile
 from benchmarks.rig.lan_meter import LanMeter
 from benchmarks.rig.ticks import TickMeter
 from roamcast.mss_station import Station
-from roamcast.mss_station.net import peers, pubsub
+from roamcast.mss_station.net import peers
 from roamcast.mss_station.system.memory import paced_collections
 from tests.support.cpu import tree_usage
 
@@ -32,7 +32,7 @@ class Meter:
         self._station = station
         self._split = CpuBreakdown()
         self._frames = PeerFrames()
-        self._received = PeerFrames(DECODE_PEER, peers, pubsub)
+        self._received = PeerFrames(DECODE_PEER, peers)
         self._commits = 0
         self._profile: cProfile.Profile | None = None
 
@@ -56,7 +56,6 @@ class Meter:
             "hosts": len(state.registry.states),
             "entries": state.table.rows_total,
             "backlog": state.queues.entries,
-            "failover": state.settings.failover,
         }
 
     def commits(self) -> Json:

@@ -92,9 +92,9 @@ def _run_until(fleets: Sequence[Child], attached: int) -> Counter[str]:
 
 
 def measure(workdir: Path, hosts: int, cases: Mapping[str, Throttle] = CASES) -> Json:
-    """Return the results of each case, by its name. Those of the first also have released top-level keys."""
+    """Return the results of each case, by its name."""
     results = {name: _measure_case(workdir / f"restart{i}", hosts, cases[name]) for i, name in enumerate(cases)}
-    return {**next(iter(results.values())), "cases": results}
+    return {"cases": results}
 
 
 def _measure_case(directory: Path, hosts: int, throttle: Throttle) -> Json:

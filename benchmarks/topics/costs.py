@@ -29,6 +29,7 @@ INTEGER_BYTES = 4
 
 EXISTING_SUBSCRIPTIONS = (0, 1, 999)
 SUBSCRIBED = (0, 10, 1_000)
+DELIVERY_TURNS_MAX = 10
 PER_TICK = 20
 """Hosts that act in the same tick."""
 
@@ -57,6 +58,16 @@ def headers(workdir: Path, plan: Plan, counts: Sequence[int] = HEADERS_AT) -> li
     return results
 
 
+def _first_delivery(world: CoreWorld, station: CoreStation) -> bytes:
+    """Return the next MSG of `station`, which waits until its peer has confirmed the second copy."""
+    for _ in range(DELIVERY_TURNS_MAX):
+        world.turn()
+        if frames := [data for last, data in station.to_hosts if last >= 0]:
+            (data,) = frames
+            return data
+    raise RuntimeError("the message was not delivered")
+
+
 def _headers(workdir: Path, count: int) -> Json:
     """Measure one message on the last of `count` topics, with one subscriber at the sender's station."""
     topics = topics_of(count)
@@ -73,17 +84,16 @@ def _headers(workdir: Path, count: int) -> Json:
         station = world.stations[1]
         world.reset()
         sender.send(BODY)
-        station.tick()
+        to_host = _first_delivery(world, station)
         plain = len(BODY) + len(sender.name)
         broadcast = {
-            "broadcast_to_host": len(station.to_hosts[-1][1]) - plain,
+            "broadcast_to_host": len(to_host) - plain,
             "broadcast_to_station": station.sent["DataBatch"] - plain,
         }
         world.settle()
         world.reset()
         sender.publish(Kind.TOPIC, topic.name, BODY)
-        station.tick()
-        (data,) = [data for last, data in station.to_hosts if last >= 0]
+        data = _first_delivery(world, station)
         frame = decode_down(data)
         assert isinstance(frame, Msg) and len(frame.entries) == 1
         row = station.core.station.table.row_at(frame.last)

@@ -1,4 +1,4 @@
-"""Direct messages per CPU second by number of stations, with full and with header-only replication.
+"""Direct messages per CPU second by number of stations.
 
 Hosts are spread evenly, do not move, and send 2 KiB to random hosts, so all but 1 / stations of the messages cross
 stations. All stations send at the same rate. Groups of up to sixteen stations run in one process (core_world.py); the
@@ -16,12 +16,9 @@ from benchmarks.rig.core_world import CoreWorld
 from benchmarks.rig.figures import difference
 from benchmarks.rig.group import StationGroup, attach, place_hosts
 from benchmarks.rig.plan import Plan
-from benchmarks.rig.rounds import alternate
 from roamcast.middleware.model.topics import Topics
 
 BODY_BYTES = 2_048
-LEAN = {"whole": 0, "lean": 1_024}
-"""Values of the setting `lean-bodies`. With "lean", only the recipient's station gets the body."""
 
 HOSTS_EACH = 8
 PER_TICK = 8
@@ -44,20 +41,17 @@ def measure(workdir: Path, plan: Plan) -> Json:
 
 
 def _cores(workdir: Path, stations: int, plan: Plan) -> Json:
-    """Return the best in-process round for each value of `LEAN`."""
+    """Return the best in-process round."""
     plan.progress(f"direct messages: {stations} stations in one process")
-    results: Json = {"stations": stations}
-    for name, lean in LEAN.items():
-        rounds = [cores(workdir / f"mail-{stations}-{name}-{i}", stations, lean) for i in range(plan.repeats)]
-        results[name] = min(rounds, key=lambda entry: entry["us_per_mail"])
-    return results
+    rounds = [cores(workdir / f"mail-{stations}-{i}", stations) for i in range(plan.repeats)]
+    return {"stations": stations, **min(rounds, key=lambda entry: entry["us_per_mail"])}
 
 
-def cores(workdir: Path, stations: int, lean: int, ticks: int = TICKS) -> Json:
+def cores(workdir: Path, stations: int, ticks: int = TICKS) -> Json:
     """Run one round. Return the mean CPU time per station and the bytes between stations, both per message."""
     rng = Random(stations)
     body = bytes(BODY_BYTES)
-    with CoreWorld(workdir, stations, lean_bytes=lean) as world:
+    with CoreWorld(workdir, stations) as world:
         world.set_topics(Topics())
         for slot in world.slots:
             world.enrol([f"h{slot:02d}-{i:02d}" for i in range(HOSTS_EACH)], slot)
@@ -77,15 +71,11 @@ def cores(workdir: Path, stations: int, lean: int, ticks: int = TICKS) -> Json:
         if arrived != mails:
             raise RuntimeError(f"only {arrived} of {mails} direct messages were delivered")
         cpu = sum(station.cpu_s for station in world.stations.values())
-        return {**_rates(cpu, mails, stations), "bytes": _bytes(world) / mails, "pulls": _sent(world, "Pull") / mails}
+        return {**_rates(cpu, mails, stations), "bytes": _bytes(world) / mails}
 
 
 def _bytes(world: CoreWorld) -> int:
     return sum(size for station in world.stations.values() for kind, size in station.sent.items() if kind != "rows")
-
-
-def _sent(world: CoreWorld, kind: str) -> int:
-    return sum(station.sent[kind] for station in world.stations.values())
 
 
 def _rates(cpu_s: float, mails: int, stations: int) -> Json:
@@ -99,22 +89,16 @@ def _rates(cpu_s: float, mails: int, stations: int) -> Json:
 
 
 def _processes(workdir: Path, stations: int, plan: Plan) -> Json:
-    """Return the best round with station processes for each value of `LEAN`."""
-    results: Json = {"stations": stations}
+    """Return the best round with station processes."""
+    plan.progress(f"direct messages: {stations} stations as processes")
     with ExitStack() as stack:
-        groups = {}
-        for name, lean in LEAN.items():
-            plan.progress(f"direct messages: {stations} stations as processes, {name} bodies")
-            group = StationGroup(
-                workdir / f"mails-{stations}-{name}", stations, place_hosts(HOSTS_EACH * stations, stations)
-            )
-            stack.callback(group.close)
-            group.configure("lean-bodies", lean)
-            fleet = attach(stack, group.fleet())
-            groups[name] = group, fleet
-            _round(group, fleet, WARM_UP)
-        rounds = alternate(groups, plan.repeats, lambda name: _round(*groups[name], MAILS))
-        return results | {name: min(result, key=lambda entry: entry["us_per_mail"]) for name, result in rounds.items()}
+        group = StationGroup(workdir / f"mails-{stations}", stations, place_hosts(HOSTS_EACH * stations, stations))
+        stack.callback(group.close)
+        group.wait_linked()
+        fleet = attach(stack, group.fleet())
+        _round(group, fleet, WARM_UP)
+        rounds = [_round(group, fleet, MAILS) for _ in range(plan.repeats)]
+        return {"stations": stations, **min(rounds, key=lambda entry: entry["us_per_mail"])}
 
 
 def _round(group: StationGroup, fleet: Child, count: int) -> Json:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from benchmarks.rig.child import Json
 from benchmarks.rig.tables import table
 from benchmarks.station.fan_out import PACED, SATURATED
-from benchmarks.topics.direct_messages import BODY_BYTES, HOSTS_EACH, LEAN
+from benchmarks.topics.direct_messages import BODY_BYTES, HOSTS_EACH
 from benchmarks.topics.fan_out import BARE, BROADCAST, TOPIC
 
 
@@ -145,22 +145,19 @@ def mail(results: Json) -> str:
     """Format the direct-message rates."""
     rows = []
     for where in ("cores", "processes"):
-        for entry in results[where]:
-            for name in LEAN:
-                result = entry[name]
-                sent = result["bytes"] if "bytes" in result else result["encoded"]
-                rows.append(
-                    [
-                        f"{entry['stations']} stations, {name}{', processes' if where == 'processes' else ''}",
-                        f"{result['us_per_mail']:.1f}",
-                        f"{result['group_rate']:,.0f}",
-                        f"{result['own_rate']:,.0f}",
-                        f"{sent:,.0f}" + (" encoded" if where == "processes" else ""),
-                    ]
-                )
+        for result in results[where]:
+            sent = result["bytes"] if "bytes" in result else result["encoded"]
+            rows.append(
+                [
+                    f"{result['stations']} stations{', processes' if where == 'processes' else ''}",
+                    f"{result['us_per_mail']:.1f}",
+                    f"{result['group_rate']:,.0f}",
+                    f"{result['own_rate']:,.0f}",
+                    f"{sent:,.0f}" + (" encoded" if where == "processes" else ""),
+                ]
+            )
     notes = [
-        f"Messages of {BODY_BYTES:,} bytes to random hosts; {HOSTS_EACH} hosts per station, each at its home station. "
-        "lean: only the recipient's station gets the body.",
+        f"Messages of {BODY_BYTES:,} bytes to random hosts; {HOSTS_EACH} hosts per station, each at its home station.",
         "us/message: CPU of one station per message in the group. group: messages that the group carries per CPU "
         "second of each station. station: the part of those that one station's hosts send.",
         "bytes: all frames between stations, per message. In one process there are no sockets or delivery log; each "

@@ -10,7 +10,7 @@ from examples.support.commands import CommandFailed, station_command
 from roamcast.mss_station.testing import LocalGroup
 
 STATIONS: Final = 3
-SETTINGS: Final = {"failover": "on", "presence": "on", "presence-grace": "1s"}
+SETTINGS: Final = {"presence": "on", "presence-grace": "1s"}
 ROOMS: Final = ("lobby", "garden", "vault")
 INSIDERS: Final = ("bob", "eve")
 """The hosts that may enter the vault."""

@@ -37,7 +37,7 @@ Run stations as local processes while hosts send, publish, subscribe and roam. D
   - an agent process is killed, and a host is suspended
   - a host's permission on a topic is revoked and granted again
 
-With three or more stations, failover is on: the hosts of the killed station continue at the others.
+The hosts of the killed station continue at the others.
 A checker then verifies exactly-once causal delivery from the applications' own logs.
 
 exit codes:

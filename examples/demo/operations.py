@@ -96,16 +96,12 @@ class Operator:
             self.cluster.wait_serving()
         self.founders = self.cluster.stations[:]
 
-    def enable_failover(self) -> None:
-        """Turn failover on. The stations keep two copies of each message once there are three of them."""
-        station_command("config", "set", self.cluster.stations[0].directory, "settings/failover", "on")
-
     def make_topics(self, crew: Sequence[str]) -> None:
         """Create the topics and the host group, and turn presence on."""
         first = self.cluster.stations[0].directory
         station_command("config", "set", first, "settings/presence", "on")
         station_command("config", "set", first, "settings/presence-grace", "2s")
-        station_command("groups", "set", first, CREW, *crew)
+        station_command("host-groups", "set", first, CREW, *crew)
         station_command("topics", "add", first, CREW, "--send", f"@{CREW}", "--receive", f"@{CREW}")
         for topic in OPEN_TOPICS:
             station_command("topics", "add", first, topic)
@@ -187,7 +183,7 @@ class Operator:
         before = len(states)
         station = self._rng.choice([station for station in self.members if station.serves()])
         self._log("revoke", host)
-        station_command("groups", "drop", station.directory, CREW, host)
+        station_command("host-groups", "drop", station.directory, CREW, host)
         self._report(f"{host} is removed from the group {CREW} at {station.id}, which revokes its permissions")
 
         def ended() -> None:
@@ -196,7 +192,7 @@ class Operator:
             self._await(f"{host} is back in the group {CREW}", lambda: time.monotonic() >= end, back)
 
         def back() -> None:
-            station_command("groups", "add", station.directory, CREW, host)
+            station_command("host-groups", "add", station.directory, CREW, host)
             again()
 
         def again() -> None:

@@ -42,10 +42,6 @@ DOWN_S = 4.0
 """The time for which the killed station stays down."""
 SET_S = 1.5
 """The time from that kill until a setting is changed at another station."""
-FAILOVER_STATIONS_MIN = 3
-"""The smallest group that can keep two copies of each message while a station is down."""
-WITH_FAILOVER = "  Failover was on, so hosts did not have to wait for the killed station."
-WITHOUT_FAILOVER = "  Failover was off, so the slowest handoffs and deliveries waited for the killed station."
 REMARK = "  The suspended host is left out of the latencies."
 OVERTIME_S = 40.0
 """The longest extension of the run for steps of the operator that have not started yet."""
@@ -74,11 +70,6 @@ class Options:
     """The profile of all links between hosts and stations, or None for unshaped links."""
     via: str = "direct"
     """The hosts' way to the stations: "direct" or "relay"."""
-
-    @property
-    def failover(self) -> bool:
-        """Whether to turn failover on."""
-        return self.stations >= FAILOVER_STATIONS_MIN
 
 
 @dataclass(slots=True)
@@ -176,7 +167,6 @@ class Run:
         done = self.faults.rows() | {"stations joined": self.operator.joined, "stations retired": self.operator.retired}
         self.show("")
         self.show(table(verdict, history, done, [self.sleeper] if self.slept else []))
-        self.show(WITH_FAILOVER if self.options.failover else WITHOUT_FAILOVER)
         self.show(REMARK)
         for witness in verdict.witnesses:
             self.show(f"  {witness}")
@@ -210,8 +200,6 @@ class Run:
         )
         self.operator.found()
         interrupts.check()
-        if options.failover:
-            self.operator.enable_failover()
         self.operator.make_topics(self.names)
         if options.clusters:
             self.sites = self.operator.split()

@@ -13,7 +13,7 @@ STATIONS_MIN = 5
 """A gateway, a standby, one more station at each site, and one that joins late."""
 HEARTBEAT = "300ms"
 DOWN_AFTER = "1500ms"
-"""Short timers, so that the standby takes over within seconds. The default of `down-after` is 15 s."""
+"""Short timers, so that the standby takes over sooner. The default of `down-after` is 3 s."""
 
 
 class Sites:

@@ -1,5 +1,5 @@
 # One image for stations, APIs, relays and bridges. Build it in the repository's root:
-#   docker build -f examples/deploy/Dockerfile -t roamcast:0.6.0 .
+#   docker build -f examples/deploy/Dockerfile -t roamcast:0.7.0 .
 FROM python:3.13-slim AS build
 WORKDIR /source
 COPY LICENSE README.md constraints.txt pyproject.toml setup.cfg ./
@@ -15,9 +15,10 @@ RUN python -m venv /opt/roamcast \
 FROM python:3.13-slim
 COPY --from=build /opt/roamcast /opt/roamcast
 COPY examples/deploy/start_bridge.py /opt/start_bridge.py
+COPY examples/deploy/restart_stations.py /opt/restart_stations.py
 RUN useradd --uid 10001 --user-group --no-create-home roamcast \
     && install -d -o roamcast -g roamcast -m 700 /data \
-    && chmod 644 /opt/start_bridge.py
+    && chmod 644 /opt/start_bridge.py /opt/restart_stations.py
 ENV PATH=/opt/roamcast/bin:$PATH
 USER 10001:10001
 CMD ["mss-station", "up", "/data/station"]

@@ -37,6 +37,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no link to {{ $labels.peer }}. The backlog grows until it returns."
 
+      - alert: RoamcastOneCopy
+        expr: roamcast_problems{kind="one_copy"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the only copy of confirmed messages. Bring its peer back, or free its disk."
+
       - alert: RoamcastMessagesHeldBack
         expr: min_over_time(roamcast_peer_waiting_entries[5m]) > 0 and delta(roamcast_peer_waiting_entries[5m]) >= 0
         for: 5m
@@ -45,7 +52,7 @@ groups:
           summary: "Messages of {{ $labels.peer }} wait at {{ $labels.instance }} for those of another station."
 
       - alert: RoamcastProblem
-        expr: roamcast_problems{kind!="peer_down"} > 0
+        expr: roamcast_problems{kind!~"peer_down|one_copy"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -3,7 +3,7 @@
 name: roamcast
 
 x-image: &image
-  image: roamcast:0.6.0
+  image: roamcast:0.7.0
   pull_policy: never
   restart: unless-stopped
   init: true
@@ -69,6 +69,7 @@ x-bridge: &bridge
     ROAMCAST_DATABASE: postgresql://roamcast@postgres:5432/roamcast
   volumes: [*bridge-secrets]
 
+# No service depends on another, so that `up` replaces all stations together. One of a new release waits for the others.
 services:
   s1: {<<: *station, hostname: s1, volumes: ["s1:/data", *station-secrets]}
   s2: {<<: *station, hostname: s2, volumes: ["s2:/data", *station-secrets]}

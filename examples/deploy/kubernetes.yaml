@@ -20,11 +20,12 @@ spec:
   serviceName: stations
   replicas: 3
   podManagementPolicy: Parallel # for the same reason
-  # A rolling update ignores the disruption budget, and may stop a second station. See docs/reference/upgrades.md.
+  # A rolling update ignores the disruption budget, and would wait for ever for the first station of a new release.
+  # The Job `upgrade` replaces the pods instead.
   updateStrategy: {type: OnDelete, rollingUpdate: null} # null clears the default in an existing StatefulSet
   selector: {matchLabels: {app: station}}
   template:
-    metadata: {labels: {app: station}}
+    metadata: {labels: {app: station, release: 0.7.0}}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -43,7 +44,7 @@ spec:
               labelSelector: {matchLabels: {app: station}}
       containers:
         - name: station
-          image: roamcast:0.6.0
+          image: roamcast:0.7.0
           command: [mss-station, up, /data/station]
           env:
             - {name: ROAMCAST_GROUP, value: fleet}
@@ -71,7 +72,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: station-secrets, mountPath: /etc/roamcast, readOnly: true}
         - name: api
-          image: roamcast:0.6.0
+          image: roamcast:0.7.0
           command:
             - mss-station
             - api
@@ -111,6 +112,42 @@ spec:
   selector: {matchLabels: {app: station}}
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata: {name: upgrade}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: upgrade}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [deletecollection]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: upgrade}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: upgrade}
+subjects: [{kind: ServiceAccount, name: upgrade}]
+---
+# Restarts all stations of another release together. It runs the new image, so it stops nothing if that cannot be pulled.
+apiVersion: batch/v1
+kind: Job
+metadata: {name: upgrade}
+spec:
+  activeDeadlineSeconds: 600
+  ttlSecondsAfterFinished: 300 # so that a later `apply` runs it again
+  template:
+    spec:
+      serviceAccountName: upgrade
+      restartPolicy: Never
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: upgrade
+          image: roamcast:0.7.0
+          command: [python, /opt/restart_stations.py, /var/run/secrets/kubernetes.io/serviceaccount, 0.7.0]
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+---
+apiVersion: v1
 kind: Service
 metadata: {name: api}
 spec:
@@ -142,7 +179,7 @@ spec:
           labelSelector: {matchLabels: {app: relay}}
       containers:
         - name: relay
-          image: roamcast:0.6.0
+          image: roamcast:0.7.0
           command:
             - mss-station
             - relay
@@ -189,7 +226,7 @@ spec:
           labelSelector: {matchLabels: {app: bridge}}
       containers:
         - name: bridge
-          image: roamcast:0.6.0
+          image: roamcast:0.7.0
           command:
             - python
             - /opt/start_bridge.py # adds --hold-api with the peers, which holds back a sender that floods the inbox

@@ -80,7 +80,7 @@ arrange() {
     put postgres/create-role.sql cat "$here/create-role.sql"
 }
 
-# An API of release 0.4.0 does not start with this token, so --upgrade does not add it. This can be repeated.
+# --upgrade does not add this token, because it grants a new right. This can be repeated.
 add_holds() {
     [ -s bridge/hold-token ] || put bridge/hold-token openssl rand -hex 32
     grep -qFf bridge/hold-token api/tokens ||

@@ -43,7 +43,7 @@ ABOUT = """\
 Vehicles drive through a town, and roam to the nearest of a few stations, which run as local processes. They publish
 their positions as live messages, which have a deadline and are never stored or retransmitted, and their arrivals at
 depots as durable messages. Both share one causal order. One more host shows what it receives on a web page, where you
-can also kill a station. Failover is on, so its vehicles continue at the other stations.
+can also kill a station. Its vehicles continue at the other stations.
 
 Exit codes: 0 --seconds have passed; 2 usage error; 3 could not run; 130, 143 ended by SIGINT, SIGTERM."""
 

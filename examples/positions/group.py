@@ -13,7 +13,6 @@ from examples.support.commands import CommandFailed, station_command
 
 VIEWER: Final = "viewer"
 SETTINGS: Final = {
-    "failover": "on",  # hosts continue at another station while theirs is down
     "copies": "2",  # a stored message survives the loss of any one station
     "attach-interval": "100ms",  # vehicles roam often
     "attach-burst": "100",

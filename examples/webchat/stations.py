@@ -1,4 +1,4 @@
-"""The chat's backend: three stations with failover, a relay, and a Python host that answers."""
+"""The chat's backend: three stations, a relay, and a Python host that answers."""
 
 from __future__ import annotations
 

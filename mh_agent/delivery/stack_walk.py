@@ -1,4 +1,4 @@
-"""Guess from CPython's frames what an application has not stated. Programs of releases 0.1.0 and 0.2.0 rely on this.
+"""Guess from CPython's frames what an application has not stated.
 
 Outside a `reader` block, a synchronous reader is identified by the frame of its entry point: the main program, a
 thread's target or a pool's job. A thread would not do: Python does not record whether it ended with an exception, and a

@@ -5,7 +5,7 @@
 
   <groupId>roamcast</groupId>
   <artifactId>roamcast-agent</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <name>Roamcast agent</name>
   <description>Exactly-once, causally ordered messaging for Android and the JVM</description>
   <licenses>

@@ -25,7 +25,6 @@ from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment, Reasse
 from roamcast.middleware.model.host_frames import (
     Data,
     DownFrame,
-    LinkOptions,
     TopicData,
     UpFrame,
 )
@@ -61,8 +60,6 @@ class Link:
         """The poller while the only connection is established and has had no event."""
         self._monitor_descriptor = 0
         self._reassembly = Reassembly()
-        self._options: LinkOptions | None = None
-        """The extensions that the station has accepted on the current connection."""
         self._wakeup_reader, self._wakeup_writer = socket.socketpair()
         self._wakeup_reader.setblocking(False)
         self._wakeup_writer.setblocking(False)
@@ -152,11 +149,11 @@ class Link:
         self._send_together(frames)
 
     def _send_together(self, frames: list[UpFrame]) -> None:
-        """Send or queue `frames`, in runs if the station accepts those, and empty the list."""
+        """Send or queue `frames` in runs, and empty the list."""
         if not frames:
             return
         if self._open is not None:
-            for frame in coalesce(frames) if self._options is not None and self._options.runs else frames:
+            for frame in coalesce(frames):
                 self.queue.frames += self._encode(frame)
             self._push()
         frames.clear()
@@ -164,7 +161,7 @@ class Link:
     def _encode(self, frame: UpFrame) -> list[bytes]:
         """Return the encoded frame, or its fragments."""
         data = encode_up(frame)
-        if len(data) > FRAGMENT_BYTES and self._options is not None and isinstance(frame, Data | TopicData):
+        if len(data) > FRAGMENT_BYTES and isinstance(frame, Data | TopicData):
             return list(map(encode_up, split(data)))
         return [data]
 
@@ -215,9 +212,7 @@ class Link:
         try:
             frame = decode_down(data)
             frames.append(frame)
-            if isinstance(frame, LinkOptions):
-                self._options = frame
-            elif isinstance(frame, Fragment):
+            if isinstance(frame, Fragment):
                 try:
                     whole = self._reassembly.add(frame)
                 except ValueError as error:
@@ -240,7 +235,6 @@ class Link:
             self.queue.clear()
             self._has_work = connection is not None
             self._reassembly = Reassembly()
-            self._options = None
 
     def _close_except(self, keep: Container[int], linger_ms: int = 0) -> None:
         self._steady_poller = None

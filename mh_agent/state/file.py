@@ -20,7 +20,6 @@ from typing import Final
 
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.transport.durable_files import OwnLock, open_private, sync_file, sync_folder, try_lock
-from roamcast.transport.wire.cbor import encode as encode  # released name
 
 MAGIC: Final = b"roamcast agent state 1\n"
 RESERVE_BYTES: Final = 128 << 10

@@ -34,7 +34,7 @@ BATCH_EVENTS: Final = 256
 BATCH_AGE: Final = SECOND
 LIVE_MAX: Final = 4_096
 """Limit on remembered live messages, and on those waiting for an earlier acknowledgement. Others are not recorded."""
-# Release 0.1.0 called the journal a "witness". Applications configure its logger by that name.
+# The manual gives this name for the journal's logger.
 _log = logging.getLogger("roamcast.transport.witness")
 
 

@@ -40,7 +40,6 @@ from roamcast.middleware.mobile_host.state import (
     from_plain,
     to_plain,
 )
-from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import Vector
 
 COMPACT_BYTES: Final = 1 << 20
@@ -125,14 +124,7 @@ class StateLog:
         self._failed_sync: Exception | None = None
         """The error of a `try_sync`, which `sync` raises."""
         self._compact_on_close = False
-        """Set once the application has finished a parked event (see `middleware/mobile_host/parking.py`).
-
-        The event's body should not stay on disk, and release 0.1.0 cannot read the records of parked events.
-        """
-        self._has_headers = False
-        """Whether the log may have a message with headers. Release 0.1.0 cannot read it, even once it is sent."""
-        self._has_marks = False
-        """Whether the log has a `Given` fact. That release cannot read those either."""
+        """Set once the application has finished a parked event, whose body should not stay on disk."""
         self.boot_is_unsynced = False
         """Whether a session's first marks were written, which must be synced before the application sees an event."""
         self.has_new_marks = False
@@ -177,8 +169,6 @@ class StateLog:
             current.apply(fact)
             if type(fact) is Unparked:
                 self._compact_on_close = True
-            elif type(fact) is Queued and has_properties(fact.body):
-                self._has_headers = True
             elif type(fact) is Keyed:
                 self._reserve_for_keys()
         if self.error is not None:
@@ -279,7 +269,6 @@ class StateLog:
                 self._append_from_reserve(self._file, self._record(tuple(self._missed)))
                 self._file.sync()
                 self._synced = self._appended
-            self._has_marks |= any(type(fact) is Given for fact in self._missed)
 
     def _append_from_reserve(self, file: StateFile, record: bytes) -> None:
         while True:
@@ -297,9 +286,7 @@ class StateLog:
         try:
             with contextlib.suppress(StateDeleted):  # nothing is left to keep
                 self.sync()
-            current = self._current
-            has_obsolete = (self._has_marks and current.given == Given()) or (self._has_headers and not current.outbox)
-            if self._compact_on_close or has_obsolete:
+            if self._compact_on_close:
                 self._try_compact()
         finally:
             with self._syncing:
@@ -317,7 +304,6 @@ class StateLog:
         """Return the record of facts that have replaced `before`. They have been applied to the current state."""
         current = self._current
         given, last = current.given, facts[-1]
-        self._has_marks = True
         self.has_new_marks = bool(given.boot)
         if not given.boot or given.boot != before.boot or given.doubt != before.doubt:
             self.boot_is_unsynced = self.has_new_marks
@@ -407,8 +393,6 @@ class StateLog:
             )
         for fact in image.snapshot():
             self._current.apply(fact)
-        self._has_marks = image.given != Given()
-        self._has_headers = any(has_properties(payload) for _, payload, _ in image.outbox.values())
         self._reserve_for_keys()
         try:
             self.compact()

@@ -5,9 +5,9 @@ This is the new station's side of a handoff. `custody.handoff` follows a whole h
 A HELLO starts an *attempt*, identified by an epoch that the host increments. It also names the host's last session:
 station, epoch and cursor. An attempt takes three steps:
 
-1. Find the host's position. The former station is asked first (`custody.handoff`), and may be this one. With failover,
-   a host's resume token suffices once that station is known to be down or has not answered in time, and a first
-   HELLO needs no position. If the station is lost, see `custody.recovery`.
+1. Find the host's position. The former station is asked first (`custody.handoff`), and may be this one. A host's
+   resume token suffices once that station is known to be down or has not answered in time, and a first HELLO needs
+   no position. If the station is lost, see `custody.recovery`.
 2. Wait until this station has delivered everything that the host may have received or sent.
 3. Open the session (`custody.arrival`).
 
@@ -30,7 +30,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -110,7 +110,7 @@ class Admission:
         if former not in (station.own, LOST):
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
             is_down = not station.fifo.is_live(former, now)
-            if may_fail_over(station, frame):
+            if may_fail_over(frame):
                 # A former station that is up is awaited even if the token would suffice. Suppose that host H sends m at
                 # A, and moves here before A has confirmed it. Admitted at once, H would resend m, which would then have
                 # two log entries after an ordinary move. A's answer makes this station wait for the first entry
@@ -146,6 +146,8 @@ class Admission:
             refuse_replaced(station, channel, host, frame)
         elif frame.epoch <= highest:
             station.send_to_host(channel, Stale(highest))
+        elif frame.version < PROTOCOL_VERSION:  # after STALE, which answers the bridge's probe of version 1.1
+            station.refuse(channel, "version", _too_old(frame.version))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
@@ -450,13 +452,21 @@ class Admission:
         else:
             reason = "fetching the backlog from the former station" if attempt.state else "former station"
         remaining = 0
-        if may_fail_over(station, attempt.hello):
+        if may_fail_over(attempt.hello):
             # Suppose that the host's former station has failed, and that its last entry has reached a third station but
             # not this one. A WAIT without a limit would keep the host here, although the third station could admit it.
             # With too short a limit, the host would leave before this station has given up on the former one.
             remaining = max(0, (attempt.failover_at or 0) - station.now) + station.settings.failover_timeout
         blocker = 0 if attempt.former == station.own else attempt.former
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
+
+
+def _too_old(version: tuple[int, int]) -> str:
+    theirs, ours = (".".join(map(str, each)) for each in (version, PROTOCOL_VERSION))
+    return (
+        f"the agent offers host link {theirs}, and this station requires {ours}; "
+        "upgrade the agent to Roamcast 0.6.0 or later, which keeps its state and its messages"
+    )
 
 
 def _token_past(hello: Hello) -> Vector:

@@ -16,7 +16,6 @@ from roamcast.middleware.custody.sessions import Opening, Sessions
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Hello, Replaced, Reset, Stale
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
-from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, entry, merged
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
@@ -105,7 +104,7 @@ class Arrival:
         """Return whether this station may make an incarnation the newest without an answer from another one."""
         station = self.station
         is_enrolled = attempt.host_id.number in station.registry.states
-        return is_enrolled and station.is_upgraded and station.bound_order(attempt.host_id) is None
+        return is_enrolled and station.bound_order(attempt.host_id) is None
 
     def _refuse(self, attempt: Attempt, state: HostState) -> bool:
         """If the host's replicated state shows that the attempt is outdated, answer it and return True."""
@@ -144,9 +143,7 @@ class Arrival:
         station = self.station
         host, incarnation = attempt.host_id
         epoch = attempt.hello.epoch
-        reports_number = features_of(attempt.hello.version).reset_number
-        last_number = station.registry.delivered.get(attempt.host_id, 0) if reports_number else 0
-        station.send_to_host(attempt.channel, Reset(epoch, last_number))
+        station.send_to_host(attempt.channel, Reset(epoch, station.registry.delivered.get(attempt.host_id, 0)))
         name = station.name_of(host)
         station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
 
@@ -209,7 +206,10 @@ class Arrival:
         # SEEN does not show where the host's subscriptions began, and a lost message may have changed them.
         hello = attempt.hello
         may_lack_change = bool(lost) and not 0 < hello.unchanged_from <= lost[0]
-        ends_all = start.skips or may_lack_change or attempt.seen is not None
+        # Suppose that the subscriptions were ended for an attempt that the host had given up, and that the host has had
+        # a later session at the lost station. It has not been told, although its last epoch suggests that it has.
+        is_untold = is_lost and state.epoch < state.all_ended_in <= hello.last_epoch
+        ends_all = start.skips or may_lack_change or is_untold or attempt.seen is not None
         has_topics = bool(station.topics or station.topics.presence or state.subs or state.changes)
         if ends_all and has_topics and state.all_ended_in < hello.epoch:
             last = station.registry.accepted(attempt.host_id) if hello.token is None else hello.first_unacked - 1

@@ -8,16 +8,14 @@ from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Hello, Seen
 from roamcast.middleware.model.rows import HostId, SpoolItem, Vector
 from roamcast.middleware.model.station_frames import State
-from roamcast.middleware.state.station import StationState
 
 LOST = 0
 """In place of the former station's slot: that station is lost, so the host must report its own position."""
 
 
-def may_fail_over(station: StationState, hello: Hello) -> bool:
+def may_fail_over(hello: Hello) -> bool:
     """Return whether any station can admit the host by itself: it carries its position, or has none yet."""
-    is_new = not hello.last_epoch and station.is_upgraded
-    return station.settings.failover and (hello.token is not None or is_new)
+    return hello.token is not None or not hello.last_epoch
 
 
 @dataclass(slots=True, eq=False)

@@ -134,8 +134,10 @@ class Expiry:
             if not station.is_current(record.host_id) or station.has_left(host):
                 is_obsolete = record.is_enrolment or station.is_replaced(record.host_id) or station.has_left(host)
                 # An incarnation whose binding entry awaits delivery is about to be current. It is not deleted
-                # here, but expires later with a PROGRESS entry.
-                if is_obsolete or (self._away_too_long(record) and station.bound_order(record.host_id) is None):
+                # here, but expires later with a PROGRESS entry. So does one whose binding may still be on its way.
+                # Otherwise the host could name a session of which no trace is left, as if the store had rolled back.
+                is_abandoned = is_informed and self._away_too_long(record)
+                if is_obsolete or (is_abandoned and station.bound_order(record.host_id) is None):
                     self._sessions.discard(record)
             elif record.session_epoch >= state.epoch:
                 records.append(record)
@@ -144,7 +146,7 @@ class Expiry:
         if records:
             self._orphaned_at.pop(host, None)
             record = max(records, key=lambda record: record.session_epoch)
-            may_be_elsewhere = record.channel is None and (station.settings.failover or record.moved_to is not None)
+            may_be_elsewhere = record.channel is None
             return None if may_be_elsewhere and not is_informed else self._limit_exceeded(record)
         if (station.view.successor_of(state.home) or min(station.view.living)) != station.own or not is_informed:
             return None

@@ -5,13 +5,15 @@ peer receives nothing. Its hosts with a resume token, and new devices, are bette
 station could admit them without this one's answer.
 
 With the defaults, a station is isolated after 3 s in which it has heard no peer, or after 6 s in which its peers have
-answered but stored none of its entries. A station that keeps one copy needs no peer, and goes on serving.
+answered but stored none of its entries. A station that keeps one copy needs no peer, and goes on serving. So does
+a station of a pair (`custody.pair`).
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.attempt import may_fail_over
+from roamcast.middleware.custody.pair import Pair
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.host_frames import Hello, Move, NoSession, UpFrame
 from roamcast.middleware.state.record import Record
@@ -24,12 +26,13 @@ STATIONS_TO_KNOW = 3
 
 
 class Failover:
-    """The availability of one station for hosts. It is idle unless `Settings.failover` is on."""
+    """The availability of one station for hosts. It is idle at a lone station."""
 
     def __init__(self, station: StationState, sessions: Sessions, admission: Admission) -> None:
         self.station = station
         self._sessions = sessions
         self._admission = admission
+        self.pair = Pair(station)
         self.is_isolated = False
         """True while the station is cut off from its peers, and sends away the hosts that can fail over."""
         self.is_stopping = False
@@ -48,19 +51,13 @@ class Failover:
         """The monotonic time until which a stopping station waits for handoff requests about those hosts."""
 
     @property
-    def _is_on(self) -> bool:
-        """Whether failover is enabled and there is another station to send hosts to."""
-        return self.station.settings.failover and bool(self.station.fifo.peers)
+    def _has_peers(self) -> bool:
+        """Whether there is another station to send hosts to."""
+        return bool(self.station.fifo.peers)
 
     def start(self) -> None:
         """Start the timeouts, in the first tick."""
         self._started_at = self._copied_at = self.station.now
-
-    def enabled(self) -> None:
-        """Make the agents that support a resume token attach again, because failover has been turned on."""
-        for session in list(self.station.channels.values()):
-            if not session.record.tokens and session.features.tokens:
-                self._sessions.end(session.record, NoSession(), "failover has been turned on")
 
     def stations_changed(self) -> None:
         """Make the hosts with a token attach again if they know too few stations, because only WELCOME lists them."""
@@ -77,7 +74,7 @@ class Failover:
         pauses. The peers' silence meanwhile is no evidence of isolation.
         """
         station = self.station
-        is_checking = self._is_on and self._check_at > 0
+        is_checking = self._has_peers and self._check_at > 0
         if is_checking and station.now > self._check_at + station.settings.failover_timeout // 2:
             station.thawed_at = station.now
             self._sessions.live.pause()
@@ -88,11 +85,11 @@ class Failover:
     def redirects(self, frame: UpFrame) -> bool:
         """Return whether to answer a host's frame with MOVE."""
         steps_aside = self.is_isolated or self.station.clock.is_wrong
-        return self.is_stopping or (steps_aside and isinstance(frame, Hello) and may_fail_over(self.station, frame))
+        return self.is_stopping or (steps_aside and isinstance(frame, Hello) and may_fail_over(frame))
 
     def clock_is_wrong(self, has_jumped: bool) -> None:
         """Send away the hosts that can fail over. `has_jumped` means that the wrong time was in use until now."""
-        if self._is_on:
+        if self._has_peers:
             self._send_away("the clock of this station is wrong")
         if has_jumped:  # until their next PONG, the remaining agents would expire messages by the wrong time
             for session in list(self.station.channels.values()):
@@ -103,7 +100,7 @@ class Failover:
     def stop(self) -> None:
         """Send all hosts away, and accept no more frames from hosts."""
         station = self.station
-        if self._is_on and not self.is_stopping:
+        if self._has_peers and not self.is_stopping:
             self.is_stopping = True
             self._sent_away = [session.record for session in station.channels.values()]
             self._answer_until = station.now + station.settings.failover_timeout // 2
@@ -141,18 +138,18 @@ class Failover:
         """Return the monotonic time at which `run_timers` must run, or None."""
         if self.is_stopping and self.station.now < self._answer_until:
             return self._answer_until
-        return self._check_at if self._is_on else None
+        return self._check_at if self._has_peers else None
 
     def run_timers(self) -> None:
         """Check whether the station is isolated: periodically, and in every tick while it is."""
         station = self.station
-        if not self.is_isolated and not self._is_on:
+        if not self.is_isolated and not self._has_peers:
             self._check_at = 0
             self._copied_at = station.now
             return
         if not self.is_isolated and station.now < self._check_at:
             return
-        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if self._is_on else 0
+        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if self._has_peers else 0
         was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()
         if self.is_isolated and not was_isolated:
             hosts = sum(session.record.tokens for session in station.channels.values())
@@ -170,7 +167,7 @@ class Failover:
         if copied > self._copied or copied >= station.table.origins[station.own].stored or is_transferring:
             self._copied_at = now
         self._copied = copied
-        if not self._is_on or fifo.copies < 2:
+        if not self._has_peers or not fifo.guarantees_copy:
             return False
         # Hearing the peers is not enough. Suppose that their frames arrive here, but this station's entries reach none
         # of them. No entry then gets its second copy, so the hosts here get no receipts although every peer looks live.

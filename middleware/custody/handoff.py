@@ -53,8 +53,8 @@ writes anything itself. It appends effects to a list, and the driver commits eac
 - If HANDOFF_REQ or STATE is lost, or A crashes, B repeats the request (`Admission._run_timer`) and sends H a WAIT.
 - If WELCOME is lost, or B crashes before it, H tries again with a higher epoch, at any station. It still names its
   session at A, and A answers again. A request with an older epoch gets HANDOFF_NACK.
-- If A stays down, H waits. With failover, H instead carries the vectors itself in a *resume token*, and B admits it
-  when `Attempt.failover_at` has passed (docs/internals/failover.md).
+- If A stays down, B admits H when `Attempt.failover_at` has passed, because H also carries the vectors itself, in a
+  *resume token* (docs/internals/failover.md). A host that has no valid token yet waits.
 - If A is lost for good, H reports its own progress (`custody.recovery`).
 
 **Special cases**, which a first reading can skip. If H reconnects to A, A takes both roles and sends itself no frames.
@@ -69,7 +69,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from roamcast.middleware.custody.migration import Migration
-from roamcast.middleware.custody.replay import needs_replay, spool_in_flight
+from roamcast.middleware.custody.replay import spool_in_flight
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
@@ -201,7 +201,7 @@ class Handoff:
         writes: list[Write] = station.spools.trim(record, cursor)
         if asker != station.own:
             station.log(HANDOFF, *record.host_id, request.epoch, asker)
-            if not request.has_token and needs_replay(station, record):
+            if not request.has_token:
                 writes += spool_in_flight(station, record)
         record.move_to(asker, request.epoch, station.now, station.wall)
         # This write precedes STATE. Otherwise a crash after STATE would erase the epoch of this request, and the
@@ -293,8 +293,6 @@ class Handoff:
             return False  # only a BIND keeps the backlog from store format 4
         if enrolment is not None and enrolment.highest_epoch:
             return True
-        if not station.settings.failover or not station.is_upgraded:
-            return False
         return (
             enrolment is None
             or station.was_frozen_since(station.now)

@@ -3,6 +3,8 @@
 A host with a resume token needs nothing else. Any other host receives ASK, and answers with SEEN: what it has received
 and sent. Either is admitted once all entries that the lost station can have delivered are delivered here. WELCOME lists
 the host's own messages that no station has: the acknowledged ones are lost, and the fate of the others is unknown.
+
+ASK and SEEN serve the stored hosts that have never been granted a token, until their token is valid.
 """
 
 from __future__ import annotations

@@ -1,8 +1,18 @@
 """The messages that a host without a resume token may have received and not acknowledged.
 
+A stored host that has never been granted a token returns through this path, and uses it until its token is valid.
+
 Its agent recognizes a replayed message by its id, and relies on a replay not to add predecessors of what it has
-delivered. The next station's own order guarantees neither if a subscription change is in flight or the log may contain
-duplicates. The former station then spools these messages, and the next one repeats them first.
+delivered. The next station's own order guarantees neither:
+
+- Suppose that a resent message has two entries, and that this station has passed on the first and station B the second.
+  A host receives it here, and moves to B without acknowledging it. B would send it under the other id, so the agent
+  would not recognize it, and the application would get it twice.
+- Suppose that this station has ordered a topic message before the host's SUB, and so has skipped it. The host moves
+  before it has acknowledged the SUB. A station with the opposite order would then send the message, perhaps after the
+  host has received a reply to it.
+
+The former station therefore spools these messages, and the next one repeats them first.
 """
 
 from __future__ import annotations
@@ -10,20 +20,7 @@ from __future__ import annotations
 from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import PendingEntry, pending_entries, subscriptions
-
-
-def needs_replay(station: StationState, record: Record) -> bool:
-    """Return whether another station could order or name the host's unacknowledged messages differently."""
-    # Suppose that a resent message has two entries, and that this station has passed on the first and station B the
-    # second. A host receives it here, and moves to B without acknowledging it. B would send it under the other id, so
-    # the agent would not recognize it, and the application would get it twice.
-    if station.settings.failover or station.duplicates:
-        return True
-    # Suppose that this station has ordered a topic message before the host's SUB, and so has skipped it. The host moves
-    # before it has acknowledged the SUB. A station with the opposite order would then send the message, perhaps after
-    # the host has received a reply to it.
-    return record.host_id in station.registry.entered or bool(subscriptions(station, record)[1])
+from roamcast.middleware.state.stream import PendingEntry, pending_entries
 
 
 def spool_in_flight(station: StationState, record: Record) -> list[Write]:

@@ -194,8 +194,6 @@ class Retention:
 
     def _drop(self, floors: list[tuple[int, int]]) -> None:
         station = self.station
-        if station.settings.lean_bytes:
-            station.locations.scan_log()
         for slot, floor in floors:
             station.table.drop(slot, floor)
         station.table.trim()

@@ -84,13 +84,13 @@ class RollbackEvidence:
         self._claimed_at.pop(host, None)
 
     def proof(self, session: HostSession, *, precedes_commit: bool = False) -> bytes:
-        """Return a proof for the next frame of a session; empty if the agent has the newest or cannot use one.
+        """Return a proof for the next frame of a session; empty if the agent has the newest.
 
         A frame that `precedes_commit` must not name this tick's positions. If the station crashed before the commit,
         the host would return with the proof of a longer log, and stop a station whose store is intact.
         """
         position = self._station.committed_position if precedes_commit else self._station.table.last_position
-        if not session.features.proofs or position <= session.proven or not self._key:
+        if position <= session.proven or not self._key:
             return b""
         session.proven = position
         return self._sign(session.host_id.number, position.to_bytes(POSITION_BYTES))
@@ -111,7 +111,7 @@ class RollbackEvidence:
         now = self._station.now
         claimed_at = self._claimed_at.setdefault(host, now)
         # With one copy, a peer cannot know whether the last entries are missing.
-        if self._copied_hosts is not None and (self._station.fifo.copies < 2 or self._is_unchecked_by_peers()):
+        if self._copied_hosts is not None and (not self._station.fifo.guarantees_copy or self._is_unchecked_by_peers()):
             return Verdict.ROLLED_BACK, claim
         return Verdict.UNSUPPORTED if now - claimed_at < CLAIM_TIMEOUT else Verdict.DISMISSED, claim
 

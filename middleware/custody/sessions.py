@@ -23,6 +23,7 @@ from roamcast.middleware.model.delivery_log import RESUMED, TOKEN
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
+    PROTOCOL_VERSION,
     STORED_MAX,
     DownFrame,
     Grant,
@@ -33,7 +34,6 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, Stage
-from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.rows import HostId, Kind, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
@@ -93,9 +93,8 @@ class Sessions:
         """The `View.lossy` for which the attached hosts were last made to attach again."""
 
     def next_join_order(self) -> int:
-        """Assign a join order. With failover any station may do so, and all read the same clock: the fastest."""
-        if self.station.settings.failover:
-            self.station.merge_clock(self.live.skew.group_clock())
+        """Assign a join order. Any station may do so, and all read the same clock: the fastest."""
+        self.station.merge_clock(self.live.skew.group_clock())
         return self.station.next_join_order()
 
     def open(self, record: Record, opening: Opening, writes: Sequence[Write]) -> None:
@@ -117,10 +116,7 @@ class Sessions:
         # record. Without a resume token, it would be answered with RESET, and its application would be told that its
         # state is lost.
         station.save(record, *writes)
-        features = session.features
-        if features.options:
-            options = LinkOptions(station.settings.window_bytes, features.runs, features.properties)
-            station.send_to_host(channel, options)
+        station.send_to_host(channel, LinkOptions(station.settings.window_bytes, runs=True, properties=True))
         station.send_to_host(channel, self._welcome(session, hello, ended))
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.hold(session)
@@ -132,15 +128,18 @@ class Sessions:
         station, hello = self.station, opening.hello
         unbound = HostId(record.host_id.number, 0)
         replaces = bool(record.join) and not hello.last_epoch and not station.is_current(unbound)
-        wants_token = station.settings.failover and features_of(hello.version).tokens
         at = JOINED_AT if replaces else -len(record.spool) - 1
         record.stream = record.stream.for_next_session(opening.base, station.vector(), at)
         record.last_epoch, record.session_epoch = hello.last_epoch, hello.epoch
-        record.tokens = hello.token is not None or (wants_token and not (replaces and record.spool))
+        record.tokens = hello.token is not None or self.may_grant_token(record)
         record.ephemeral = hello.ephemeral
         record.gap, record.former = opening.gap, opening.former
         record.lossy = self._losses(record.host_id.number)
         record.legacy = None
+
+    def may_grant_token(self, record: Record) -> bool:
+        """Return whether a host can get its first token. No token describes a spool inherited from a former device."""
+        return not (record.spool and record.stream.base_cursor == JOINED_AT)
 
     def _attach(self, record: Record, channel: Channel, hello: Hello) -> HostSession:
         """Create and register the session. `detach` is the inverse."""
@@ -150,7 +149,6 @@ class Sessions:
             channel,
             record.host_id,
             hello.epoch,
-            features_of(hello.version),
             station.stations,
             ping_us=hello.ping_s * SECOND,
             clock_offset=station.wall - station.now,
@@ -168,7 +166,7 @@ class Sessions:
         """Return the losses that a host must be told of: the slots of stations, and superseded numbers of its name."""
         station = self.station
         superseded = station.superseded.get(station.name_of(host), ()) if station.superseded else ()
-        return station.view.lossy + (() if host in superseded else superseded) if station.is_upgraded else ()
+        return station.view.lossy + (() if host in superseded else superseded)
 
     def announce_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, because the messages for its other number `number` were discarded."""
@@ -193,7 +191,7 @@ class Sessions:
         """
         station = self.station
         lossy = station.view.lossy
-        if lossy != self._announced and station.is_upgraded:
+        if lossy != self._announced:
             self._announced = lossy
             for session in list(station.channels.values()):
                 if session.record.lossy != self._losses(session.host_id.number):
@@ -224,7 +222,7 @@ class Sessions:
         log_session(station, record, hello.last_epoch, hello.cursor, record.gap or self._lacks_loss_notice(record))
 
     def _welcome(self, session: HostSession, hello: Hello, ended: tuple[tuple[int, int, str], ...]) -> Welcome:
-        station, record, features = self.station, session.record, session.features
+        station, record = self.station, session.record
         settings = station.settings
         state = station.registry.state(record.host_id.number)
         base = base_of(station, record)
@@ -234,7 +232,7 @@ class Sessions:
         passed = state.floor if record.spool else base
         is_passed_known = hello.token is None and (not record.spool or state.stage is Stage.COMPLETE)
         return Welcome(
-            version=features.welcome_version(record.tokens),
+            version=PROTOCOL_VERSION,
             epoch=hello.epoch,
             last_number=station.registry.delivered.get(record.host_id, 0),
             gap=record.gap or self._lacks_loss_notice(record),
@@ -248,10 +246,26 @@ class Sessions:
             reading=self.live.core.read(station.wall),
             grant=Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,
             proof=self.evidence.proof(session),
-            absent_from=first_lost if len(lost) > ABSENT_MAX and features.loss_ranges else 0,
-            lifetimes=features.lifetimes,
-            live_delta=settings.live_delta if features.lifetimes else 0,
+            absent_from=first_lost if len(lost) > ABSENT_MAX else 0,
+            lifetimes=True,
+            live_delta=settings.live_delta,
+            is_alone=self._is_alone,
         )
+
+    @property
+    def _is_alone(self) -> bool:
+        return len(self.station.view.counted) == 1
+
+    def expect_member(self) -> None:
+        """End the sessions of a lone station, because it is about to get a peer.
+
+        Their agents do not sync their tokens before a delivery (`Welcome.is_alone`). Suppose that such a session went
+        on after the peer's snapshot, and that its host received m and lost power. Its token would not show m, so the
+        peer could admit the host without m, and the host's reply to m would overtake m there.
+        """
+        if self._is_alone:
+            for session in list(self.station.channels.values()):
+                self.end(session.record, NoSession(), "a second station is joining")
 
     def confirm(self, record: Record) -> None:
         """Record that the host has received the newest WELCOME. For a join, the station must be able to write."""
@@ -292,13 +306,14 @@ class Sessions:
     def _join_payload(self, record: Record, *, inherits: bool) -> bytes:
         station = self.station
         state = station.registry.state(record.host_id.number)
-        binding = HostProgress(*record.host_id)
-        if station.is_upgraded:
-            is_guessed = station.settings.failover and not record.is_ordered
-            welcomed_at = record.stream.past if is_guessed or state.contenders else ()
-            binding = binding._replace(
-                floor=station.vector(), ephemeral=record.ephemeral, welcomed_at=welcomed_at, is_guessed=is_guessed
-            )
+        is_guessed = not record.is_ordered
+        binding = HostProgress(
+            *record.host_id,
+            floor=station.vector(),
+            ephemeral=record.ephemeral,
+            welcomed_at=record.stream.past if is_guessed or state.contenders else (),
+            is_guessed=is_guessed,
+        )
         return binding_payload(state, binding, station.rekeys.get(state.number, 0), inherits=inherits)
 
     def _publish_still_running(self, record: Record) -> None:

@@ -198,20 +198,20 @@ class SlowedSenders:
         station = self.station
         session = queue.session
         refilled_at = self._quotas.refilled_at(session.host_id.number)
-        reasons = {HOLD: HELD, CHECK: CATCHING_UP}
-        wait = Wait(reasons.get(queue.setting, f"this host is slowed down by settings/{queue.setting}"), 0, 0)
         # A whole outbox is requested only when a whole burst of it can be accepted.
         if queue.messages or (queue.has_overflowed and refilled_at > station.now):
             if queue.setting != CHECK:
                 self._quotas.report(session.host_id.number, "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
-                station.send_to_host(session.channel, Progress() if session.features.progress else wait)
+                station.send_to_host(session.channel, Progress())
             self._schedule(queue, refilled_at - BURST + 1 if queue.messages else refilled_at)
             return
         self._end(queue)
         if queue.has_overflowed:  # an agent that is leaving times out after its last UACK, and repeats its LEAVE
-            station.send_to_host(session.channel, wait)
+            reasons = {HOLD: HELD, CHECK: CATCHING_UP}
+            reason = reasons.get(queue.setting, f"this host is slowed down by settings/{queue.setting}")
+            station.send_to_host(session.channel, Wait(reason, 0, 0))
             self._acknowledge(session)
         elif queue.leave is not None:
             self._accept(session, queue.leave, False)

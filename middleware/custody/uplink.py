@@ -59,7 +59,6 @@ from roamcast.middleware.model.rows import (
     Row,
     Vector,
     covers,
-    is_wildcard,
     owner_of,
 )
 from roamcast.middleware.model.runs import expand
@@ -84,7 +83,6 @@ OVERDUE = 86_400 * SECOND
 """A message that arrives expired gets an expiry this far in the past, so that slower clocks agree."""
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
-NOT_UPGRADED = b"not every station supports ttl yet; upgrade them all, or send the message without it"
 UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 _REFUSALS = (Kind.REFUSED, Kind.NOSUB)
@@ -173,7 +171,7 @@ class Uplink:
                 # On a slow uplink, a PING can wait behind queued ACKs for longer than its timeout. Without an answer to
                 # some of them, the agent would end the session.
                 record.unanswered_acks += 1
-                if record.unanswered_acks >= ACKS_PER_PROGRESS and session.features.progress:
+                if record.unanswered_acks >= ACKS_PER_PROGRESS:
                     record.unanswered_acks = 0
                     self._progress[channel] = None
             case Data() | TopicData():
@@ -211,9 +209,6 @@ class Uplink:
         safe = station.registry.delivered.get(session.host_id, 0) if is_safe else 0
         sent, pages = self.places.sent_to(session), session.pages.count
         passed = () if record.tokens and record.stream.acked else self._passed(record)
-        reading = station.wall if record.tokens or session.features.lifetimes else 0
-        if not session.features.long_pong:
-            return Pong(sent, safe, passed, reading, pages)
         before, session.reported_stable = session.reported_stable, tuple(stable) if record.tokens else ()
         ping_max = -(-station.settings.ping_idle_max // SECOND)
         proof = self.sessions.evidence.proof(session)
@@ -222,7 +217,7 @@ class Uplink:
             sent=sent,
             safe=safe,
             passed=passed,
-            reading=reading,
+            reading=station.wall,
             pages=pages,
             proof=proof,
             ping_max=ping_max,
@@ -341,7 +336,7 @@ class Uplink:
         if record.spool and record.spool[-1].position <= cursor:
             stream.checkpoint()
             station.save(record, *station.spools.trim(record, cursor))
-            if station.settings.failover and not record.tokens and session.features.tokens:
+            if not record.tokens and self.sessions.may_grant_token(record):
                 self.sessions.end(record, NoSession(), "the inherited spool has been read, so a token can be granted")
                 return False
         self.places.window_opened(channel)
@@ -381,7 +376,7 @@ class Uplink:
         if (content := self._decide(session, frame, needs_check)) is None:
             return
         kind, addressee, body = content
-        timestamp = self._timestamp(frame) if isinstance(frame, TopicData) and kind in TOPIC_KINDS else 0
+        timestamp = self._timestamp(frame) if isinstance(frame, TopicData) else 0
         expires = self._expiry(session, frame) if frame.lifetime else 0
         if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
             kind = Kind.TOPIC  # with this station's timestamp, it would replace a newer retained message
@@ -426,8 +421,6 @@ class Uplink:
         if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
             reason = f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
             kind, addressee, body = Kind.REFUSED, host, reason.encode()
-        elif frame.lifetime and not station.is_upgraded:
-            kind, addressee, body = Kind.REFUSED, host, NOT_UPGRADED
         elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(session, frame)
         else:
@@ -477,6 +470,9 @@ class Uplink:
         station = self.station
         kind, addressee, body = content
         station.registry.entered[session.host_id] = frame.number
+        if kind is Kind.REFUSED:
+            # Another station may accept this message with its timestamp, which must not outrank those of successors.
+            station.merge_clock(timestamp)
         row = station.write_row(
             kind,
             *session.host_id,
@@ -488,7 +484,7 @@ class Uplink:
             timestamp=timestamp if kind in TOPIC_KINDS else 0,
             expires=expires if kind in MESSAGE_KINDS else 0,
         )
-        if session.features.early_rejection and kind in _REFUSALS:
+        if kind in _REFUSALS:
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(session.channel, Rejected(session.epoch, frame.number, *row.id, body.decode()))
 
@@ -503,8 +499,7 @@ class Uplink:
         """Return whether entries that have yet to arrive could reverse the decision about a message."""
         station, host = self.station, session.host_id.number
         catch_up = station.catch_up
-        is_too_large = counted_size(frame.body) > station.settings.message_bytes_max
-        if is_too_large or (frame.lifetime and not station.is_upgraded):
+        if counted_size(frame.body) > station.settings.message_bytes_max:
             return True
         if isinstance(frame, TopicData):
             kind, addressee, _ = self._on_topic(session, frame)
@@ -581,8 +576,6 @@ class Uplink:
             if not known or not topics.may_receive(number, host):
                 reason = b"no right to receive" if known else _no_such_topic(frame.topic)
                 return Kind.NOSUB, number, UNKNOWN_OR_FORBIDDEN if topics.hides_names_from(host) else reason
-            if is_wildcard(number) and not session.features.wildcards:
-                return Kind.NOSUB, number, b"this agent is too old for wildcards: upgrade it, or name each topic"
             if not self.subscriptions.has_room(session.channel, number, self.station.settings.topics_max):
                 return Kind.NOSUB, number, f"limit of {self.station.settings.topics_max} topics a host".encode()
             return Kind.SUB, number, b""

@@ -1,7 +1,7 @@
 """Fetching the bodies of header-only log entries (docs/internals/causal-broadcast.md, "Header-only entries").
 
-The body of a large direct message goes only to some stations; the others store a header-only entry (`Row.lean`). A
-station that needs the body for a host pulls it. That host's stream waits meanwhile, but the log does not.
+No station makes such entries, but a store can hold them (`Row.lean`): direct messages whose body only other stations
+have. A station that needs the body for a host pulls it. That host's stream waits meanwhile, but the log does not.
 
 Every station keeps an entry until its addressee's floor covers it, so the stations with the body still have it. If the
 origin is lost, all remaining stations are asked. A body that none of them has is declared lost: the operator
@@ -16,12 +16,13 @@ from functools import partial
 from itertools import islice
 
 from roamcast.middleware.delivery.places import Places
+from roamcast.middleware.model.backlog import PutBody
 from roamcast.middleware.model.delivery_log import BODY_LOST
 from roamcast.middleware.model.effects import Reject
 from roamcast.middleware.model.rows import Kind, MessageId, Row, SpoolItem
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Body, BodyFrame, Keep, Kept, Pull
-from roamcast.middleware.model.writes import PutBody, Write
+from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import pending_entries
@@ -224,8 +225,6 @@ class Bodies:
                 item = station.table.with_payload(row).item if n <= rows.floor else row.item
                 bodies.append(SpoolItem(row.slot, n, item, row.size))
                 size += row.size
-                if frame.origin == station.own:
-                    station.locations.confirm(row.addressee, peer, station.hlc)
             elif ended and n <= rows.stored:
                 lacking.append(n)
         if bodies or lacking:

@@ -385,7 +385,7 @@ class Downlink:
             entries.append((position, holder))
             size += holder.size
             if type(holder) is SpoolItem and holder.sub == (holder.slot, holder.n):
-                if is_wildcard(holder.topic) and session.features.wildcards:
+                if is_wildcard(holder.topic):
                     begin_transfer(self.station, session, holder)
                     return entries, self.places.due
                 logged_at = None if spooled and position <= spool_end else position

@@ -78,12 +78,24 @@ class Presence:
         station = self.station
         hosts = self._online_at.setdefault(row.slot, {})
         if row.kind is Kind.OFFLINE:
-            hosts.pop(row.host, None)
+            value = station.retained.get(PRESENCE | row.host)
+            if value is None or value.is_offline:  # an entry about an older session leaves the host online
+                hosts.pop(row.host, None)
             return
         hosts[row.host] = None
         is_own = row.slot == station.own
         if row.host not in self._due and (not self._is_attached(row.host) if is_own else self._stands_in_for(row.slot)):
             self._schedule(row.host, station.now + station.settings.presence_grace)
+        self.erased(row.host)
+
+    def erased(self, host: int) -> None:
+        """Schedule a check if the host is erased, because any station then publishes it as offline."""
+        # An erasure deletes the offline value. Suppose that A's entry about an old session arrives here after that, and
+        # that it has lost to that value at A. Then A has nothing to correct, but the host would stay online here.
+        station = self.station
+        if host in station.erased and host not in self._due:
+            delay = 2 * station.settings.presence_grace + (1 + self._rank()) * RETRY  # the host's station goes first
+            self._schedule(host, station.now + delay)
 
     def forget(self, host: int) -> None:
         """Stop checking a forgotten host."""
@@ -186,7 +198,9 @@ class Presence:
                     self.confirmed(session)
             return
         value = station.retained.get(PRESENCE | host)
-        if value is None or value.is_offline or not (value.slot == station.own or self._stands_in_for(value.slot)):
+        if value is None or value.is_offline:
+            return
+        if not (value.slot == station.own or self._stands_in_for(value.slot) or host in station.erased):
             return
         if value.slot in self._down and self._may_wait(host):
             self._schedule(host, station.now + max(RETRY, station.settings.presence_grace))

@@ -9,8 +9,7 @@ While a station is catching up, its permissions explain nothing, because they ma
 records every subscription of its peers, and a joining station also reviews those in its snapshot.
 
 A record is stored in the commit that delivers the SUB. It is also deleted when the subscription is permitted or ends,
-or its topic is removed. A peer below station link 2.4 is told that the awaited sources make this station incomplete, so
-that it does not take this station for their stand-in.
+or its topic is removed.
 """
 
 from __future__ import annotations

@@ -107,6 +107,8 @@ class ClaimsSender:
                             hlc=hlc,
                             want=(),
                             view=state.view_exchange.report(),
+                            can_store=state.can_store,
+                            is_uncopied=state.is_uncopied,
                         ),
                     )
                 )
@@ -144,7 +146,7 @@ class ClaimsSender:
 
         They must not while a peer reports a silent station, because it learns of that station's entries from them.
         """
-        return self._state.copies > 1 and not any(self._state.silent_at.values())
+        return self._state.copies_wanted > 1 and not any(self._state.silent_at.values())
 
     def _is_awaited(self) -> bool:
         """Return whether a send window, a change of membership or a repair may be waiting for this station's CLAIMS."""
@@ -185,7 +187,7 @@ class ClaimsSender:
         state = self._state
         if peer in state.place.far:
             view = state.view_exchange.views.get(peer)
-            return view is None or not view.serving
+            return view is None or not view.serving or state.copied < stored[state.own]
         if self._is_behind(state.accepted.claims[peer], stored):
             return True
         minima = state.accepted.beyond.get(peer)
@@ -194,6 +196,12 @@ class ClaimsSender:
     def _is_behind(self, claimed: list[int], stored: list[int]) -> bool:
         return claimed != stored and any(claimed[k] < stored[k] for k in self._state.origins)
 
+    def _far_and_uncopied(self) -> tuple[int, ...]:
+        """Return the far peers to ask at each heartbeat, because no gateway reports whether they keep two copies."""
+        state = self._state
+        uncopied = state.view_exchange.view.uncopied if state.copies_wanted > 1 else ()
+        return tuple(slot for slot in state.place.far if slot in uncopied and slot in state.peers)
+
     def _poll(self, now: int) -> tuple[int, ...]:
         """Return the peers to ask for full CLAIMS, and double the timeout if a poll is due."""
         # Suppose that a station's last entry is lost, and so is the CLAIMS frame that announces it. No later entry
@@ -201,6 +209,8 @@ class ClaimsSender:
         state = self._state
         if self._want_all:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
+        if state.place.far and now >= self.full_due and (in_doubt := self._far_and_uncopied()):
+            return in_doubt
         if now < state.progress + state.patience or now < self._overdue_at:
             return ()
         want = tuple(self._lagging(now))
@@ -283,6 +293,8 @@ class ClaimsSender:
             beyond=beyond,
             lossy=lossy,
             settled=settled,
+            can_store=state.can_store,
+            is_uncopied=state.is_uncopied,
         )
         state.dirty = self.full_pending = self._want_all = False
         self._announced_view = group_view
@@ -308,4 +320,6 @@ class ClaimsSender:
             want=(),
             view=exchange.report(),
             lossy=exchange.view.lossy,
+            can_store=self._state.can_store,
+            is_uncopied=self._state.is_uncopied,
         )

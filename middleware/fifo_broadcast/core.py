@@ -23,7 +23,7 @@ See docs/internals/fifo-broadcast.md and docs/internals/clusters.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from roamcast.middleware.fifo_broadcast.announcing import ClaimsSender
 from roamcast.middleware.fifo_broadcast.forwarding import DataSender
@@ -38,10 +38,6 @@ from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims, DataBatch, Nack
 from roamcast.middleware.model.view import View
 
-__all__ = ["GUARD", "FifoEntity"]
-
-GUARD = -1  # released name
-
 
 class FifoEntity(PeerState):
     """One station's end of the broadcast. It performs no I/O; times are monotonic microseconds.
@@ -55,7 +51,6 @@ class FifoEntity(PeerState):
         settings: the limits and timers.
         table: the message table, shared with the caller. Accepted entries are appended to it.
         layout: the clusters.
-        body_to: returns the peers that get an entry's payload, or None for all. The others get a header.
     """
 
     def __init__(
@@ -65,14 +60,13 @@ class FifoEntity(PeerState):
         settings: Settings,
         table: MessageTable,
         layout: Layout = FLAT,
-        body_to: Callable[[Row], frozenset[int] | None] = lambda row: None,
     ) -> None:
         super().__init__(own, view, settings, table, layout)
         self._early: dict[int, dict[int, Row]] = {}
         """The entries that have arrived ahead of a gap, by origin and number. Every known stream has a key."""
         self._acknowledged: dict[int, dict[int, int]] = {}
         self._repair = Repair(self)
-        self._forwarding = DataSender(self, body_to)
+        self._forwarding = DataSender(self)
         self._claims_sender = ClaimsSender(self)
         self.follow(view)
 
@@ -109,16 +103,7 @@ class FifoEntity(PeerState):
 
     def has_two_copies(self, n: int) -> bool:
         """Return whether this station has committed its entry `n` in an earlier tick, and a peer has stored it too."""
-        return self.copies > 1 and bool(self.peers) and n <= min(self.sent, self.copied)
-
-    @property
-    def body_to(self) -> Callable[[Row], frozenset[int] | None]:  # released name
-        """The constructor's argument."""
-        return self._forwarding.body_to
-
-    @body_to.setter
-    def body_to(self, targets: Callable[[Row], frozenset[int] | None]) -> None:
-        self._forwarding.body_to = targets
+        return self.copies > 1 and bool(self.peers) and n <= min(self.sent, self.second_copy)
 
     # ---- log entries ----
 
@@ -187,7 +172,10 @@ class FifoEntity(PeerState):
                 accepted.append(head)
         if accepted:
             self._stored(origin, now)
-            if origin == sender and self.copies > 1:
+            self._trust_storing()
+            # A gateway that joins or retires forwards entries, but holds no second copy of them.
+            is_second_copy = origin == sender or (sender not in self.holders and origin in self.peers)
+            if is_second_copy and self.copies_wanted > 1:
                 self._claims_sender.confirm_copy(origin)
         self._repair.update(origin, now, sender if accepted else None)
         if undecodable:
@@ -224,7 +212,7 @@ class FifoEntity(PeerState):
         own_stored = self.table.origins[self.own].stored
         beyond = claims.beyond
         if claims.view is not None:
-            self.view_exchange.views[sender] = claims.view
+            self.note_view(sender, claims.view)
         gateway_vectors = () if beyond is None else (beyond.stored, beyond.stable, beyond.reduce)
         # The vectors are merged by maximum, which cannot be undone, so all are checked first. A peer that knows of more
         # of this station's stream than the store has shows that the store has been rolled back.
@@ -244,14 +232,19 @@ class FifoEntity(PeerState):
             self._merge(sender, claims, now)
         self._acknowledged.setdefault(sender, {}).update(claims.stored)
         for slot, value in claims.stored:
-            if slot == self.own:
-                self.copies_at[sender] = max(value, self.copies_at.get(sender, 0))
+            if slot == self.own and value > self.copies_at.setdefault(sender, 0):
+                self.copies_at[sender] = value
+                self.audible_at[sender] = now
             ended = slot in self.view_exchange.view.final
             if slot != sender and not ended:  # the sender's window may still hold back entries of its own stream
                 self.known[slot] = max(self.known[slot], value)
         self.known[sender] = max(self.known[sender], claims.sent)
+        if claims.view is not None:
+            self._note_storing(sender, claims)
         if claims.full or beyond is not None:
             self.silent_at[sender] = () if beyond is None else beyond.down
+            if self.own not in self.silent_at[sender]:
+                self.audible_at[sender] = now
         if near and beyond is not None and sender in self.accepted.beyond:
             self._merge_beyond(sender, beyond)
         elif beyond is not None and sender in self.place.far:
@@ -263,6 +256,14 @@ class FifoEntity(PeerState):
         for slot in (sender, *(slot for slot, _ in claims.stored)):
             self._repair.update(slot, now)
         return []
+
+    def _note_storing(self, sender: int, claims: Claims) -> None:
+        if claims.can_store:
+            self.unable_to_store.discard(sender)
+        else:
+            self.unable_to_store.add(sender)
+        if self.known[sender] <= self.table.origins[sender].stored:
+            self._trust_storing()
 
     def _merge(self, sender: int, claims: Claims, now: int) -> None:
         """Merge the vectors that a near station reports for itself. They are valid in any layout."""
@@ -322,6 +323,24 @@ class FifoEntity(PeerState):
     def changed(self) -> None:
         """Schedule a CLAIMS frame, because some of its content has changed."""
         self.dirty = True
+
+    def set_can_store(self, can_store: bool) -> None:
+        """Set whether the entries of peers can be stored here, which CLAIMS report to them."""
+        if can_store != self.has_room:
+            self.has_room = can_store
+            self.owe_full()
+
+    def doubt_storing(self) -> None:
+        """Report that entries cannot be stored here, until that is disproved."""
+        # Suppose that small commits succeed here, and that each one with the peer's next entry fails. This station then
+        # keeps coming back. If it looked healthy each time, the peer would wait for the second copy for ever.
+        self.has_failed = True
+
+    def _trust_storing(self) -> None:
+        """End that doubt. The CLAIMS that say so leave only if this tick is committed."""
+        if self.has_failed:
+            self.has_failed = False
+            self.owe_full()
 
     def owe_full(self) -> None:
         """Make the next CLAIMS frame a full one."""

@@ -8,14 +8,14 @@ here. See docs/internals/clusters.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import permutations
 
-from roamcast.middleware.fifo_broadcast.batches import batches, first_sends
+from roamcast.middleware.fifo_broadcast.batches import batches
 from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.fifo_broadcast.topology import Topology
-from roamcast.middleware.model.effects import Effect
+from roamcast.middleware.model.effects import Broadcast, Effect
 from roamcast.middleware.model.rows import Row
 
 
@@ -32,12 +32,10 @@ class _Route:
 class DataSender:
     """The send windows of one station."""
 
-    def __init__(self, state: PeerState, body_to: Callable[[Row], frozenset[int] | None]) -> None:
+    def __init__(self, state: PeerState) -> None:
         self._state = state
         self.sent = state.known[state.own]
         """The highest number of this station's stream that has been transmitted."""
-        self.body_to = body_to
-        """Returns the peers that get an entry's payload, or None for all. The others get a header."""
         self._routes: dict[tuple[int, ...], list[_Route]] = {}
         """The routes of each ranked group of gateways that this station belongs to."""
         self._routed_for: Topology | None = None
@@ -116,12 +114,4 @@ class DataSender:
     def _send(self, origin: int, rows: Sequence[Row], to: tuple[int, ...]) -> list[Effect]:
         state = self._state
         frames = batches(origin, state.stamps.shorten(rows, to), state.settings)
-        return first_sends(frames, to, state.settings, self._payload_receivers, everybody=to == state.peers)
-
-    def _payload_receivers(self, row: Row) -> frozenset[int] | None:
-        """Return the peers that get the payload, including the gateways if a far station needs it; None for all."""
-        targets = self.body_to(row)
-        place = self._state.place
-        if targets is None or row.lean:
-            return None
-        return targets if targets <= set(place.near) else targets | set(place.gateways)
+        return [Broadcast(frame, None if to == state.peers else to) for frame in frames]

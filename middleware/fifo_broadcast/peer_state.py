@@ -13,10 +13,7 @@ from roamcast.middleware.model.effects import Effect, Notice
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.peer_timing import PeerTiming
 from roamcast.middleware.model.settings import AUTO_COPIES, Settings
-from roamcast.middleware.model.view import View
-
-STATIONS_FOR_TWO_COPIES = 3
-"""The smallest group in which `AUTO_COPIES` means two. With fewer, one failure would stop all acknowledgements."""
+from roamcast.middleware.model.view import GroupView, View
 
 
 class PeerState:
@@ -27,7 +24,6 @@ class PeerState:
         """This station's slot."""
         self.view_exchange = ViewExchange(own, view, table)
         """This station's view of the group, and the views that the peers have reported."""
-        self.words = self.view_exchange  # released name
         self.settings = settings
         self.table = table
         self.layout = layout
@@ -56,6 +52,18 @@ class PeerState:
         """The stations whose connection has closed since their last frame. They count as down at once."""
         self.copies_at: dict[int, int] = {}
         """The highest of this station's entries that each peer, near or far, has reported as stored."""
+        self.waives_copy = False
+        """True while this station of a pair delivers its entries without a second copy. `custody.pair` decides that."""
+        self.has_room = True
+        """False while this station discards the entries of its peers, because its disk is full."""
+        self.has_failed = False
+        """True from a failed commit until this station has stored a peer's entry again, or finds that it lacks none."""
+        self.unable_to_store: set[int] = set()
+        """The peers that have last reported that they cannot store entries."""
+        self.holders = self._find_holders()
+        """The peers that can hold a second copy: all that are not known to be joining or handing over."""
+        self.audible_at: dict[int, int] = {}
+        """The time at which each peer last showed that it hears this station."""
         self.contested: set[int] = set()
         """The streams of which a peer has requested settled entries since the last CLAIMS frame."""
         self.timing = PeerTiming()
@@ -64,7 +72,7 @@ class PeerState:
         self.deaf: dict[int, tuple[int, tuple[int, ...]]] = {}
         """For each far station, the time of its last report and the gateways that it reported as silent."""
         self.silent_at: dict[int, tuple[int, ...]] = {}
-        """For each peer, the near stations that it last reported as silent. Release 0.2.0 reports only gateways."""
+        """For each peer, the near stations that it last reported as silent."""
         self.notices: list[Effect] = []
         """Operator notices that the next `tick` returns."""
         self.progress = 0
@@ -93,6 +101,7 @@ class PeerState:
         self.place = place = Topology(self.own, layout, view)
         self.origins = view.members
         self.peers = tuple(slot for slot in view.living if slot != self.own)
+        self.holders = self._find_holders()
         if place.parted and not before.parted:
             self._report_parted()
         width = self.table.width
@@ -105,6 +114,16 @@ class PeerState:
         self.down = {slot: down for slot, down in self.down.items() if slot in place.gateways}
         self.deaf = {slot: report for slot, report in self.deaf.items() if slot in place.far}
         self.dirty = True
+
+    def note_view(self, peer: int, view: GroupView) -> None:
+        """Record the view that `peer` has reported."""
+        self.view_exchange.views[peer] = view
+        if view.serving != (peer in self.holders):
+            self.holders = self._find_holders()
+
+    def _find_holders(self) -> tuple[int, ...]:
+        views, joining = self.view_exchange.views, self.view_exchange.view.joining
+        return tuple(peer for peer in self.peers if (views[peer].serving if peer in views else peer not in joining))
 
     def _report_parted(self) -> None:
         self.notices.append(Notice("alarm", "clusters-parted", {"clusters": len(self.layout.clusters)}))
@@ -182,23 +201,64 @@ class PeerState:
         return self.stable_claims.minima
 
     @property
-    def copies(self) -> int:
-        """The number of stations that must store an entry before it is delivered."""
+    def can_store(self) -> bool:
+        """Whether the peers can expect this station to store their entries."""
+        return self.has_room and not self.has_failed
+
+    @property
+    def is_pair(self) -> bool:
+        """Whether the group has several stations, of which at most two serve hosts and may go on with one copy."""
+        view = self.view_exchange.view
+        if len(self.holders) + view.serving > 2 or not self.peers or self.settings.copies != AUTO_COPIES:
+            return False
+        # Suppose that one of four stations hands over, and that this one has not heard that another has finished
+        # joining. If it took itself for a station of a pair, no other would know that it may keep one copy.
+        return len(self.peers) <= 2 or sum(slot not in view.joining for slot in view.living) <= 2
+
+    def may_keep_one_copy(self, slot: int) -> bool:
+        """Return whether the member `slot` may deliver entries without a second copy, as far as is known here."""
+        if self.copies_wanted < 2:
+            return True
+        is_serving = self.view_exchange.view.serving if slot == self.own else slot in self.holders
+        return self.is_pair and (is_serving or len(self.peers) == 1)  # a first peer may have begun to serve unheard
+
+    @property
+    def is_uncopied(self) -> bool:
+        """Whether this station may have delivered an entry that has no second copy, or may do so at any time."""
+        return self.own in self.view_exchange.view.uncopied
+
+    @property
+    def copies_wanted(self) -> int:
+        """The number of stations that store an entry before it is delivered, while all stations work."""
         if self.settings.copies != AUTO_COPIES:
             return self.settings.copies
-        return 2 if len(self.peers) + 1 >= STATIONS_FOR_TWO_COPIES else 1
+        return 2 if self.peers else 1
+
+    @property
+    def copies(self) -> int:
+        """The number of stations that must store an entry of this station before it is delivered, at present."""
+        return 1 if self.waives_copy and self.is_pair else self.copies_wanted
+
+    @property
+    def guarantees_copy(self) -> bool:
+        """Whether no station of the group delivers an entry that only it has, whatever fails."""
+        return self.copies_wanted > 1 and not self.is_pair
 
     @property
     def copied(self) -> int:
         """The highest of this station's entries that has `copies` copies. Without peers, one copy is enough."""
-        origin = self.table.origins[self.own]
-        if self.copies < 2 or not self.peers:
-            return origin.stored
+        if not self.peers or self.copies < 2:
+            return self.table.origins[self.own].stored
+        return self.second_copy
+
+    @property
+    def second_copy(self) -> int:
+        """The highest of this station's entries that a peer is known to have."""
         # Any serving peer can hold the second copy, also one in another cluster. Suppose that this station's only near
         # peer is a gateway, which fails. If far stations did not count, none of its hosts would get a receipt.
         views = self.view_exchange.views
         serving = [n for peer, n in self.copies_at.items() if peer in views and views[peer].serving]
-        return max(serving) if serving else origin.settled
+        return max(serving) if serving else self.table.origins[self.own].settled
 
     def claim(self, station: int, stream: int, value: int) -> None:
         """Record that `station` has stored `stream` up to `value`."""
@@ -214,6 +274,3 @@ class PeerState:
         """Postpone the next poll, because some station has stored something."""
         self.progress = now
         self.patience = self.settings.poll_timeout
-
-
-Standing = PeerState  # released name

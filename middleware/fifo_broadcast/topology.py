@@ -52,6 +52,3 @@ class Topology:
     def may_forward(self, station: int, origin: int) -> bool:
         """Return whether `station` may forward entries of `origin` to this station without a request."""
         return bool(self.shape.clusters) and station in self.forwarders_of(origin)
-
-
-Place = Topology  # released name

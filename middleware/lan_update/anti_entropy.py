@@ -31,10 +31,6 @@ from roamcast.middleware.model.config_records import Entry, LanPacket, Version
 VERSION_BYTES = 32
 """The approximate encoded size of a version, without its node id."""
 SIGNATURE_BYTES = 68
-ABOVE_ALL = Version(1 << 64, 0, "", 0)
-"""A version that no entry reaches, so that a request for it is always sent."""
-INQUIRY_KEYS_MAX = 1_000
-"""The most requested keys of a packet that are answered ahead of the queue."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -252,12 +248,6 @@ def _begin_batch(session: PeerSession, first_part: tuple[Entry, ...], replica: R
         session.batch = OutgoingBatch((*(entry.key for entry in first_part), *rest), rest)
         session.dirty.clear()
         session.urgent.clear()
-
-
-def is_full(packet: LanPacket, settings: LanSettings) -> bool:
-    """Return whether the sender of `packet` may have had more entries queued than fitted."""
-    room = settings.entries_bytes_max - sum(map(entry_bytes, packet.entries))
-    return len(packet.entries) >= settings.entries_max or room < 2 * settings.value_bytes_max
 
 
 def entry_bytes(entry: Entry) -> int:

@@ -25,18 +25,15 @@ from dataclasses import replace
 from itertools import count
 from typing import Any
 
-from roamcast.middleware.lan_update.anti_entropy import ABOVE_ALL, Sessions
+from roamcast.middleware.lan_update.anti_entropy import Sessions
 from roamcast.middleware.lan_update.batches import IncomingBatch
 from roamcast.middleware.lan_update.completeness import Completeness, Transfer
 from roamcast.middleware.lan_update.end_marks import MarkSender, Rounds
 from roamcast.middleware.lan_update.freshness import Freshness
-from roamcast.middleware.lan_update.older_peers import OlderPeer
 from roamcast.middleware.lan_update.peer_progress import PeerProgress, Silence
 from roamcast.middleware.lan_update.replica import Replica
 from roamcast.middleware.lan_update.settings import LanSettings
 from roamcast.middleware.model.config_records import Entry, LanPacket, LanProgress, LanStep
-
-PROBES_PER_TIMEOUT = 4
 
 
 def _provisional_sources(progress: LanProgress) -> frozenset[str]:
@@ -60,8 +57,6 @@ class CatchUp:
         stands_alone: Callable[[str], bool],
     ) -> None:
         self.completeness = Completeness(replica)
-        self.unexplained_sources: Callable[[], Collection[str]] = tuple
-        """Returns the peers whose log entries have shown permissions that are missing here. The driver may set it."""
         self._replica = replica
         self._sessions = sessions
         self._freshness = freshness
@@ -100,7 +95,7 @@ class CatchUp:
         A slow peer that is catching up itself can take very long to list its versions.
         """
         behind = self.behind()
-        if len(behind) != 1 or self.completeness.transfers or not self.peers[behind[0]].is_upgraded:
+        if len(behind) != 1 or self.completeness.transfers or not self.peers[behind[0]].has_reported:
             return None
         return behind[0] if len(set(self.expected()).difference(behind)) >= self._needed() else None
 
@@ -151,7 +146,7 @@ class CatchUp:
         running = [peer for peer in others if peer.silence in (None, Silence.NO_PROGRESS) and not peer.declines]
         if 2 * (len(others) - len(running)) > len(self.peers) + 1:
             return True
-        is_covered = len(expected) >= self._needed() and all(peer.is_upgraded for peer in self.peers.values())
+        is_covered = len(expected) >= self._needed() and all(peer.has_reported for peer in self.peers.values())
         return bool(running) and not is_covered
 
     def has_open_round(self) -> bool:
@@ -171,10 +166,10 @@ class CatchUp:
         return self.peers[id].rounds.last if id in self.peers else None
 
     def status(self) -> dict[str, Any]:
-        """Return the state for `mss-station status`. An older peer's numbers of entries are None."""
+        """Return the state for `mss-station status`."""
         behind = []
         for id in self.behind():
-            last = None if self.peers[id].older else self.report_of(id)
+            last = self.report_of(id)
             behind.append({"id": id, "entries": last and last.entries, "queued": last and last.queued})
         return {
             "entries": len(self._replica.entries),
@@ -194,7 +189,7 @@ class CatchUp:
         """Ask one peer for a new end mark, in the very next packet if possible. Return the ticket."""
         peer = self.peers[id]
         peer.fetch = next(self._tickets)
-        if peer.is_compared and peer.older is None and not peer.rounds.is_open:
+        if peer.is_compared and not peer.rounds.is_open:
             peer.rounds.begin(is_mutual=False)
         return peer.fetch
 
@@ -210,25 +205,17 @@ class CatchUp:
         self._note_progress(peer)
         peer.session.timeouts = 0
         self._sessions.resume(peer.session, False)
-        if peer.older is not None:
-            peer.rounds.start_over()
-        elif peer.rounds.last is not None:
+        if peer.rounds.last is not None:
             peer.linked = next(self._tickets)
 
     def returned(self, id: str) -> None:
         """Note that a peer's heartbeats have resumed on the same link. Its next packet shows whether any was lost."""
-        if (peer := self.peers.get(id)) is None or not peer.is_upgraded:
+        if (peer := self.peers.get(id)) is None or not peer.has_reported:
             self.linked(id)
             return
         self._note_progress(peer)
         self._sessions.resume(peer.session, False)
         peer.fetch = next(self._tickets)
-
-    def set_older(self, id: str, is_older: bool) -> None:
-        """Set whether a peer runs a release without end marks."""
-        if (peer := self.peers.get(id)) is not None and is_older != (peer.older is not None):
-            peer.older = OlderPeer(id, self._replica, self._settings) if is_older else None
-            peer.rounds.start_over()
 
     def unreachable(self, id: str, *, is_linked: bool = False) -> None:
         """Stop waiting for a peer until it responds again."""
@@ -242,12 +229,10 @@ class CatchUp:
 
     # ---- frames ----
 
-    def acked(self, id: str, number: int) -> None:
-        """Process the acknowledgement of the packet `number`."""
+    def acked(self, id: str) -> None:
+        """Process the acknowledgement of a packet."""
         if (peer := self.peers.get(id)) is not None:
             self._note_progress(peer)
-            if peer.older is not None:
-                peer.older.acknowledged(number)
 
     def entries_to_merge(self, id: str, packet: LanPacket) -> tuple[Entry, ...] | None:
         """Return the entries to merge with a packet. None means that it is a part of a broken batch: ignore it."""
@@ -277,11 +262,9 @@ class CatchUp:
         """
         self._follow_members()
         peer, progress = self.peers.get(id), packet.progress
-        if peer is not None and peer.older is not None:
-            progress = peer.older.report(packet)
         sources = frozenset() if progress is None else _provisional_sources(progress)
         if peer is not None:
-            peer.is_upgraded = packet.step is not None
+            peer.has_reported = packet.step is not None
             # A peer that sends no report does not know this node. It starts its lists anew after every failed packet,
             # so they may never reach this node's membership entry.
             if progress is None and packet.described and (own := self._replica.members.get(self._replica.own)):
@@ -304,7 +287,7 @@ class CatchUp:
         # A list of versions shows that this node lacks entries before any has arrived. If the peer then died without a
         # record here, this node would take the missing entries for entries that do not exist. A node that is in step
         # needs no record, because the newer versions are queued at the peer, and arrive as a batch.
-        lists_missed = packet.versions and not (peer is not None and peer.is_upgraded and peer.rounds.is_in_step)
+        lists_missed = packet.versions and not (peer is not None and peer.has_reported and peer.rounds.is_in_step)
         if keys or (lists_missed and any(map(self._depends_on_others, self._sessions.of(id).want))):
             self.completeness.extend(id, keys, next(self._tickets), is_inherited=False)
         # Suppose that s1 dies in the middle of a transfer to s2, and that s2 relays what it has. The mark of s2 ends
@@ -377,7 +360,7 @@ class CatchUp:
 
     def _may_replace_source(self, peer: PeerProgress) -> bool:
         """Return whether the peer is complete and up to date, so that it can end a transfer in its source's place."""
-        return peer.older is None and peer.is_complete and peer.is_compared and peer.is_drained
+        return peer.is_complete and peer.is_compared and peer.is_drained
 
     def _has_first_copy(self) -> bool:
         """Return whether this node has caught up with a peer that is not new itself, or else with all peers."""
@@ -394,11 +377,7 @@ class CatchUp:
 
     def next_deadline(self) -> int | None:
         """Return when `prepare` has work next, or None."""
-        due = [peer.silent_at for peer in self.peers.values() if peer.silent_at is not None]
-        for peer in self.peers.values():
-            if peer.older is not None and peer.rounds.is_open and not (peer.session.lapsed or peer.session.flight):
-                due.append(peer.older.probe_at)
-        return min(due, default=None)
+        return min((peer.silent_at for peer in self.peers.values() if peer.silent_at is not None), default=None)
 
     # ---- packets to the peers ----
 
@@ -441,19 +420,14 @@ class CatchUp:
         return is_abandoned and self._may_replace_source(peer) and not self._freshness.stale
 
     def _queue(self, peer: PeerProgress) -> None:
-        session, rounds, replica = peer.session, peer.rounds, self._replica
+        session, rounds = peer.session, peer.rounds
         if session.has_withheld and not self.completeness.transfers:
             session.has_withheld = False
             session.drops += 1
         if session.lapsed and session.is_idle():
             return
         session.needs_digest = session.needs_digest or rounds.needs_digest
-        if peer.older is None:
-            session.has_report = rounds.has_ask or self._has_news(peer)
-        elif rounds.is_open and (rounds.has_ask or peer.older.probe_at <= replica.now):
-            peer.older.probe_at = replica.now + self._settings.packet_timeout // PROBES_PER_TIMEOUT
-            if replica.own in replica.members:
-                session.want[replica.members[replica.own].key] = ABOVE_ALL
+        session.has_report = rounds.has_ask or self._has_news(peer)
 
     def _has_news(self, peer: PeerProgress) -> bool:
         """Return whether the peer may be waiting for a change of the last report."""
@@ -466,27 +440,17 @@ class CatchUp:
             or last_report.answering != marks.answering
         ):
             return True
-        return last_report.sequence + 1 != marks.sequence or not last_report.incomplete <= self._sources_for(peer)
-
-    def _sources_for(self, peer: PeerProgress) -> frozenset[str]:
-        """Return the sources that this node reports to a peer as incomplete."""
-        # Suppose that s1 accepts a subscription, and dies with its grant. A peer below station link 2.4 records that as
-        # a partial transfer. If this node looked complete, it would stand in for s1, and the subscription would end.
-        sources = self._replica.image.incomplete
-        return sources if peer.is_upgraded else sources.union(self.unexplained_sources())
+        has_fewer_sources = not last_report.incomplete <= self._replica.image.incomplete
+        return last_report.sequence + 1 != marks.sequence or has_fewer_sources
 
     def _takes_batches(self, peer: PeerProgress) -> bool:
-        return peer.rounds.is_in_step and peer.is_upgraded and not self._freshness.stale
+        return peer.rounds.is_in_step and peer.has_reported and not self._freshness.stale
 
     def with_report(self, id: str, packet: LanPacket) -> LanPacket:
         """Return the packet that has just been dequeued for `id`, with this node's report."""
         if (peer := self.peers.get(id)) is None:
             return packet
         ask, compares = peer.rounds.take_ask()
-        if peer.older is not None:
-            if ask:
-                peer.older.asked(ask, packet.number)
-            return packet
         replica, session, sequence = self._replica, peer.session, peer.marks.sequence
         batch = session.batch
         covered = (*packet.entries, *batch.unsent.values()) if batch and batch.parts == 1 else packet.entries
@@ -502,7 +466,7 @@ class CatchUp:
             has_urgent=bool(session.urgent),
             declines=self._freshness.stale,
             entries=len(replica.entries),
-            incomplete=self._sources_for(peer),
+            incomplete=replica.image.incomplete,
             has_provisional=any(self.completeness.is_provisional(key, if_unknown=True) for key in relayed),
         )
         peer.reported_in_step = self._takes_batches(peer)

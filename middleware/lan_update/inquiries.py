@@ -16,8 +16,8 @@ An inquiry waits for a linked rival even if its heartbeats are missing, and asks
 loses its link. After a restart, a node also names as rivals the peers from which it has not heard. The entries of an
 inquiry go ahead of any transfer.
 
-This is not consensus: a rival without a link is left out. A peer below station link 2.4 knows no intents, so both steps
-wait for it as long as it responds. It may write at the same time, in which case the second step finds the winner.
+This is not consensus: a rival without a link is left out. A peer that has not reported yet knows no intents, so both
+steps wait for it as long as it responds. If another node has written meanwhile, the second step finds the winner.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ class _Question:
     """One step of an inquiry with one peer."""
 
     failures: int
-    is_upgraded: bool
+    has_reported: bool
     """With `failures`, the peer's state when the question was queued."""
     ticket: int | None = None
     """The ticket after which a round answers the question; None until the question has been sent."""
 
     def is_void(self, peer: PeerProgress) -> bool:
         """Return whether the peer may have missed the question's entries or intents."""
-        return (self.failures, self.is_upgraded) != (peer.session.failures, peer.is_upgraded)
+        return (self.failures, self.has_reported) != (peer.session.failures, peer.has_reported)
 
 
 @dataclass(slots=True, eq=False)
@@ -121,9 +121,9 @@ class Inquiries:
     def awaited(self, inquiry: Inquiry) -> list[str]:
         """Return the peers for which the current step waits. If none is left, write before passing any other input."""
         peers, answered = self._catch_up.peers, self.answered(inquiry)
-        awaited = set(self._catch_up.awaited([id for id in answered if peers[id].is_upgraded]))
+        awaited = set(self._catch_up.awaited([id for id in answered if peers[id].has_reported]))
         expected = self._catch_up.expected()
-        awaited.update(id for id in expected if not peers[id].is_upgraded)
+        awaited.update(id for id in expected if not peers[id].has_reported)
         if inquiry.is_written or not self._missing_keys(inquiry):
             return sorted(awaited.difference(answered))
         awaited.update(inquiry.unheard.intersection(expected), filter(self._may_write, inquiry.rivals))
@@ -197,11 +197,11 @@ class Inquiries:
             self._note_rivals(inquiry)
         keys = self._own_intents()
         for id, peer in self._catch_up.peers.items():
-            # Before its first packet, it is unknown whether a peer can read intents.
+            # A question counts only once the peer has reported, because it may not know this node before.
             if peer.session.flight is None and not peer.session.lapsed and peer.rounds.last is not None:
                 for inquiry in self._open:
                     self._ask(inquiry, id, peer)
-                if peer.is_upgraded and self._intents[id].sent != keys:
+                if peer.has_reported and self._intents[id].sent != keys:
                     peer.session.has_report = True
 
     def _ask(self, inquiry: Inquiry, id: str, peer: PeerProgress) -> None:
@@ -209,7 +209,7 @@ class Inquiries:
         if id not in inquiry.questions or inquiry.questions[id].is_void(peer):
             if inquiry.is_written and session.batch is not None:
                 return  # the entries cannot overtake the batch, and must not pile up behind it
-            inquiry.questions[id] = _Question(session.failures, peer.is_upgraded)
+            inquiry.questions[id] = _Question(session.failures, peer.has_reported)
             if inquiry.is_written and not self._freshness.stale:
                 session.urgent |= dict.fromkeys(inquiry.keys)
         session.has_report = session.has_report or inquiry.questions[id].ticket is None
@@ -226,7 +226,7 @@ class Inquiries:
             for inquiry in sent:
                 inquiry.questions[id].ticket = ticket
         packet = self._catch_up.with_report(id, packet)
-        if packet.step is None or not peer.is_upgraded:  # an older peer accepts only small unknown fields
+        if packet.step is None or not peer.has_reported:
             return packet
         intents = self._intents[id]
         intents.sent = self._own_intents()

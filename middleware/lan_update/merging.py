@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from roamcast.middleware.lan_update.anti_entropy import INQUIRY_KEYS_MAX, PeerSession, Sessions
+from roamcast.middleware.lan_update.anti_entropy import PeerSession, Sessions
 from roamcast.middleware.lan_update.digest import bucket_of
 from roamcast.middleware.lan_update.freshness import Freshness
 from roamcast.middleware.lan_update.replica import Replica
@@ -205,20 +205,12 @@ class PacketMerger:
 
     # ---- requests and digests ----
 
-    def answer_requests(self, peer: str, session: PeerSession, want: tuple[str, ...]) -> None:
-        """Queue the requested entries. A stale node does not answer, since its keys may have been deleted.
-
-        A peer below station link 2.4 makes an inquiry by also requesting its own membership entry. The answer does not
-        wait behind a transfer.
-        """
-        member = self._replica.members.get(peer)
-        is_inquiry = member is not None and len(want) <= INQUIRY_KEYS_MAX and member.key in want
+    def answer_requests(self, session: PeerSession, want: tuple[str, ...]) -> None:
+        """Queue the requested entries. A stale node does not answer, since its keys may have been deleted."""
         if not self._freshness.stale:
             for key in want:
                 if key in self._replica.entries:
                     self._sessions.enqueue(session, key)
-                    if is_inquiry:
-                        session.urgent[key] = None
 
     def compare_digest(self, session: PeerSession, sums: tuple[int, ...]) -> bool:
         """Queue version lists for the buckets that differ, and for no others. Return whether the digests are equal.

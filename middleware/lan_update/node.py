@@ -131,7 +131,7 @@ class LanNode:
         key: str,
         value: bytes | None,
         *,
-        yields: bool = False,  # released name
+        yields: bool = False,
         amends: bool = False,
         age: int = 0,
     ) -> Version:
@@ -271,7 +271,7 @@ class LanNode:
         if replica.is_removed(peer):
             return
         merger.compare_versions(peer, session, packet)
-        merger.answer_requests(peer, session, packet.want)
+        merger.answer_requests(session, packet.want)
         if packet.sums and merger.compare_digest(session, packet.sums):
             session.needs_digest = session.needs_digest or (packet.stale and not freshness.reports_stale())
             freshness.on_equal_digest(session)
@@ -288,7 +288,7 @@ class LanNode:
     def acked(self, peer: str, number: int) -> None:
         """Process the `LanAck` for the packet `number` from `peer`."""
         self._sessions.acked(peer, number)
-        self.catch_up.acked(peer, number)
+        self.catch_up.acked(peer)
 
     def failed(self, peer: str, number: int) -> None:
         """Record that the packet `number` could not be sent. Timeouts need no call, as `expire` detects them."""

@@ -8,7 +8,6 @@ from enum import Enum, auto
 from roamcast.middleware.lan_update.anti_entropy import PeerSession
 from roamcast.middleware.lan_update.batches import IncomingBatch
 from roamcast.middleware.lan_update.end_marks import MarkSender, Rounds
-from roamcast.middleware.lan_update.older_peers import OlderPeer
 from roamcast.middleware.model.config_records import LanProgress
 
 
@@ -27,10 +26,9 @@ class PeerProgress:
     session: PeerSession
     rounds: Rounds
     marks: MarkSender
-    older: OlderPeer | None = None
-    """The substitute for the peer's reports if it runs a release without end marks; otherwise None."""
-    is_upgraded: bool = False
-    """True if the peer's last packet had a `LanStep`, so that it knows batches and intents."""
+    has_reported: bool = False
+    """True if the peer's last packet since this node's start had a report. It sends none to a node that it does not
+    know as a member, and then notes no intents either."""
     batch: IncomingBatch | None = None
     is_drained: bool = False
     """True if the peer's last packet has completed a batch, or has left its queue empty."""

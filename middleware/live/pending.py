@@ -147,7 +147,7 @@ class OwnQueue(deque[OwnMessage]):
             self._station.send_to_host(own.session.channel, LiveRefused(reason, DROPPED[reason], own.tag))
 
     def overtake(self, stamp: int) -> int:
-        """Drop the messages up to `stamp`, which an arriving host may have received elsewhere. Return their number."""
+        """Drop the messages up to `stamp`, whose successors hosts here may get first. Return their number."""
         return self._drop("overtaken", lambda own: own.id[0] <= stamp)
 
     def expire(self, reading: int) -> int:

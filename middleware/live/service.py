@@ -426,6 +426,8 @@ class Live:
         # it.
         if past != NOTHING and row.slot != self.station.own:
             self._perform(self.core.settle(past, self.station.wall))
+            # A host of this station may have failed over, and sent `row` while its live message still waits here.
+            self._overtake(past.horizon)
 
     def placed(self) -> None:
         """Release the messages that waited for the entry that has just been delivered."""
@@ -477,7 +479,7 @@ class Live:
             self._hold_if_clock_is_wrong(newest_of(past))
 
     def _overtake(self, stamp: int) -> None:
-        """Drop the waiting local messages up to `stamp`, which an arriving host may have received elsewhere."""
+        """Drop the waiting local messages up to `stamp`, whose successors hosts here may get first."""
         if dropped := self._own.overtake(stamp):
             self.counts["overtaken"] += dropped
 

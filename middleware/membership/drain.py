@@ -222,8 +222,7 @@ class Drain:
             elif record in station.touched and record.legacy is not None and station.is_current(record.host_id):
                 left.append(f"the migrated position of {name} is not published yet")
         for peer in station.fifo.peers:
-            view = station.fifo.view_exchange.views.get(peer)
-            if view is None or not view.serving:
+            if peer not in station.fifo.view_exchange.views or peer in station.view.joining:
                 left.append(f"station {peer} has not reported its view, or has not joined completely")
         for retiring_slot in dict.fromkeys(slot for slot, _ in station.held.values()):
             left.append(f"this station is the successor of station {retiring_slot}, whose retirement is not final")
@@ -314,8 +313,6 @@ class Drain:
             return
         if station.view.retiring:
             return  # a retiring station cannot be a successor; the peer will choose another
-        if station.catch_up.is_new:
-            return  # a peer of release 0.4 or older would leave with the only complete configuration
         image = frame.image
         if max(len(v) for v in (image.base, image.past)) > station.table.width:
             station.out.append(Reject(peer, "bad-adopt", "ADOPT has more slots than the configuration"))

@@ -23,6 +23,11 @@ def _with_lossy(view: View, slots: Iterable[int]) -> View:
     return replace(view, lossy=tuple(sorted({*view.lossy, *slots})))
 
 
+def _with_members(view: View, slots: Iterable[int]) -> View:
+    added = set(slots).difference(view.members)
+    return replace(view, members=tuple(sorted((*view.members, *added))), joining=view.joining | added)
+
+
 class Group:
     """The membership protocol of one station. It maintains `StationState.view`."""
 
@@ -32,8 +37,6 @@ class Group:
         """The origins whose next entries a change of the view may have made deliverable."""
         self._view_sent_at: dict[int, int] = {}
         """The time at which the view was last sent to each non-member, by slot."""
-        self._uncopied = set(station.fifo.peers if station.fifo.copies < 2 else ())
-        """The peers whose entries have not been seen to arrive here since one copy was last in force."""
         self.is_store_in_doubt = False
         """Whether this station may have lost its last commits, and its peers have yet to rule that out."""
 
@@ -41,8 +44,8 @@ class Group:
 
     def add(self, slot: int) -> None:
         """Make `slot` a member, with nothing acknowledged yet. A retiring station adds no members."""
-        if not self.station.view.retiring and slot not in self.station.view.members:
-            self._set_view(replace(self.station.view, members=tuple(sorted((*self.station.view.members, slot)))))
+        if not self.station.view.retiring:
+            self._set_view(_with_members(self.station.view, [slot]))
 
     def close(self, slot: int, successor: int) -> None:
         """Close the station `slot`. It has retired in favour of `successor`, or is lost if that is 0."""
@@ -76,18 +79,20 @@ class Group:
 
         Return False if the rest of the frame must be ignored, because the sender or this station has been removed.
         """
-        self._note_copies(sender, claims)
         reported = claims.view
-        view = self.station.view
         if reported is None:
             return True
+        self._note_copies(sender, claims)
+        if reported.serving and sender in self.station.view.joining:
+            self._set_view(replace(self.station.view, joining=self.station.view.joining - {sender}))
+        view = self.station.view
         if not view.closed and reported == self.station.fifo.view_exchange.report():
             return True
         if self._halt_if_removed(reported):
             return False
         # Suppose that a sponsor has added a station, and that this one has not heard of it. The minima of the
         # acknowledgements would omit the new member, so this station could delete entries that the member still needs.
-        view = replace(view, members=tuple(sorted({*view.members, *reported.members})))
+        view = _with_members(view, reported.members)
         for closing in reported.closings:
             if closing.slot != self.station.own:
                 view = self._with_closed(view, closing.slot, closing.successor)
@@ -99,11 +104,23 @@ class Group:
         return sender not in self.station.view.closed
 
     def _note_copies(self, sender: int, claims: Claims) -> None:
-        fifo = self.station.fifo
-        if fifo.copies < 2:
-            self._uncopied.update(fifo.peers)
-        elif sender in self._uncopied and self.station.table.origins[sender].stored >= claims.sent:
-            self._uncopied.remove(sender)
+        # Only the peer can say that it keeps two copies again. Suppose that a third station has joined a pair, and that
+        # the peer is cut off before it learns of that. It then goes on with one copy, so its loss must be reported.
+        view = self.station.view
+        is_uncopied = claims.is_uncopied or self.station.fifo.may_keep_one_copy(sender)
+        if is_uncopied != (sender in view.uncopied):
+            self._set_view(replace(view, uncopied=view.uncopied ^ {sender}))
+
+    def review_copies(self) -> None:
+        """Update `View.uncopied`. Call this in every tick of a station that has peers, before it waives a copy."""
+        station = self.station
+        view, fifo = station.view, station.fifo
+        if not fifo.guarantees_copy:
+            others = (slot for slot in (station.own, *fifo.peers) if slot not in view.uncopied)
+            if added := set(filter(fifo.may_keep_one_copy, others)):
+                self._set_view(replace(view, uncopied=view.uncopied | added))
+        elif fifo.is_uncopied and fifo.second_copy >= station.table.origins[station.own].delivered:
+            self._set_view(replace(view, uncopied=view.uncopied - {station.own}))
 
     def _halt_if_removed(self, reported: GroupView) -> bool:
         """Halt and return True if `reported` shows that this station has been removed."""
@@ -117,17 +134,18 @@ class Group:
         """Return `view` with `slot` closed, merging the successor with earlier reports."""
         if slot in view.final or slot not in view.members or view.closed.get(slot, -1) >= successor:
             return view
-        is_lossy = not successor and (slot in self._uncopied or self._may_lack_copies(view))
+        is_lossy = not successor and (slot in view.uncopied or self._may_lack_copies(view, slot))
         return _with_lossy(replace(view, closed={**view.closed, slot: successor}), [slot] if is_lossy else [])
 
-    def _may_lack_copies(self, view: View) -> bool:
-        """Return whether a station may have the only copy of an acknowledged entry.
+    def _may_lack_copies(self, view: View, lost: int) -> bool:
+        """Return whether the station `lost` may have the only copy of an acknowledged entry.
 
-        That is so with one copy in force, and after an earlier removal until the entries of that time are stable.
-        It is also so while this store is in doubt, because the other copy may have been here.
+        That is so with one copy in force, and in a pair, whose lost station may have been cut off and gone on with one.
+        It is also so after an earlier removal until the entries of that time are stable, and while this store is in
+        doubt, because the other copy may have been here.
         """
         fifo = self.station.fifo
-        if fifo.copies < 2 or self.is_store_in_doubt or view.closed.keys() != view.final.keys():
+        if fifo.may_keep_one_copy(lost) or self.is_store_in_doubt or view.closed.keys() != view.final.keys():
             return True
         return not all(covers(fifo.stable, view.void(view.final[slot].floor)) for slot in view.lost)
 
@@ -189,7 +207,7 @@ class Group:
         """Begin to serve hosts once every remaining station knows all members of this view, this station included."""
         station = self.station
         view = station.view
-        if view.serving or view.sponsor:
+        if view.serving or view.sponsor or view.handing_over:
             return
         views = [station.fifo.view_exchange.views.get(peer) for peer in station.fifo.peers]
         if views and all(reported is not None and station.own not in reported.members for reported in views):
@@ -197,4 +215,4 @@ class Group:
             return
         known = set(view.members)
         if all(reported is not None and known <= set(reported.members) for reported in views):
-            self._set_view(replace(view, serving=True))
+            self._set_view(replace(view, serving=True, joining=view.joining - {station.own}))

@@ -29,11 +29,12 @@ from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Station, Stations
-from roamcast.middleware.model.host_frames import Hello
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello
 from roamcast.middleware.model.settings import MS, SECOND
 
 EPOCH_LEAP_MAX = 1 << 32
 """A STALE answer that exceeds the host's epoch by more than this is invalid."""
+TOO_OLD = "station {} is too old for this agent; upgrade the group's stations to Roamcast 0.6.0 or newer"
 HEAD_START = 250 * MS
 """A redial gets this time, plus twice the duration of the last handshake, before the next station is dialled too."""
 
@@ -61,7 +62,6 @@ class Attachment:
         session: Session,
         rng: random.Random,
         ephemeral: bool,
-        version: tuple[int, int],
     ) -> None:
         self.phase = Phase.OFF
         self.epoch = image.epoch
@@ -72,6 +72,10 @@ class Attachment:
         """The slot of the current connection's station."""
         self.problem: str | None = None
         """The reason why the host is not attached; None once it is."""
+        self._version_problem: str | None = None
+        """Set if this round has met a station that is too old. That says more than the failures of the others."""
+        self._declined: list[int] = []
+        """The slots of the stations that were reported as too old."""
         self.input_is_outdated = False
         """Set when the connection changes, because the tick's remaining input belongs to the old one."""
         self.roaming = Roaming(stations, image.stations, settings, rng)
@@ -86,7 +90,6 @@ class Attachment:
         self._effects = effects
         self._session = session
         self._ephemeral = ephemeral
-        self._version = version
         self._stale_answers = 0
         """The STALE answers to the current attempt."""
         self._attempt_by = NEVER
@@ -155,7 +158,8 @@ class Attachment:
         else:
             del self._handshakes.unused[event.connection]
             if self.phase is not Phase.OPEN:
-                self.problem = self._late_failures[handshake.station] = event.reason
+                self._late_failures[handshake.station] = event.reason
+                self.problem = self._version_problem or event.reason
         return None
 
     def attempt(self, handshake: Handshake) -> None:
@@ -196,12 +200,25 @@ class Attachment:
         self.phase = Phase.OPEN
         self.last = self.station
         self.roaming.attached(self.station)
-        self.problem = None
+        self.problem = self._version_problem = None
         self._late_failures.clear()
         self.close_unused()
         idle_ping = self._session.liveness.idle_ping
         if idle_ping.attached(self.station, self._current.started):
             self._effects.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
+
+    def decline_old_station(self, stations: tuple[Station, ...]) -> None:
+        """Decline the WELCOME of a station below host link 1.7, and try the next one.
+
+        To the group that looks like a lost WELCOME, so it keeps the host's messages.
+        """
+        reason = TOO_OLD.format(self.roaming.name_of(self.station))
+        if self.station not in self._declined:
+            self._declined.append(self.station)
+            self._effects.report("station-too-old", reason=reason)
+        self._version_problem = reason
+        self.update_stations(stations)
+        self.failed(reason)
 
     def close_unused(self) -> None:
         """Close the unused connections, except those to the station that the application asked for."""
@@ -220,6 +237,7 @@ class Attachment:
 
     def start_round(self, *first: int, avoid: int | None = None) -> None:
         """Start a round of attempts; see `Roaming.begin_round`. Pause instead while backing off after REPLACED."""
+        self._version_problem = None
         if self.now < self.back_off_until:
             self.problem = "another process has attached with this host's identity"
             self._pause_for(self.back_off_until - self.now, self.problem)
@@ -349,7 +367,7 @@ class Attachment:
         self._effects.emit(Connect(slot, endpoint, key, handshake.connection, tuple(self._handshakes.unused), name))
 
     def _move_on(self, reason: str) -> None:
-        self.problem = reason
+        self.problem = self._version_problem or reason
         self._effects.report("attempt-failed", station=self.station, reason=reason)
         self._next_attempt()
 
@@ -370,7 +388,7 @@ class Attachment:
         token = session.inbox.resume.token()
         self._effects.send(
             Hello(
-                version=self._version,
+                version=PROTOCOL_VERSION,
                 name=self._name,
                 incarnation=session.incarnation,
                 ephemeral=self._ephemeral,

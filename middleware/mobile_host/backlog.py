@@ -9,7 +9,7 @@ class BacklogMark:
     """A moment in a session. The answer to a later PING gives a position that covers everything pending at that moment.
 
     Silence cannot replace that position: a busy topic is never silent, and a station is silent while it fetches a body.
-    Stations before host link 1.7 name no position. A new session starts the mark again, because positions change.
+    A new session starts the mark again, because positions change.
     """
 
     def __init__(self, session: Session) -> None:

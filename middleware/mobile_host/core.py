@@ -10,12 +10,13 @@ Every fact that a frame reports is durable before the frame leaves: `flush` retu
 effects. `attachment.py` shows the phases.
 
 When a station is permanently lost, its knowledge of its hosts is lost too. The next station sends ASK, and the host
-answers with SEEN from its own durable state. WELCOME and FATES then report which of its messages were lost.
+answers with SEEN from its own durable state. WELCOME then reports which of its messages were lost.
 
 The core reports these events:
 
     attached, session-ended, attempt-failed, paused, state-lost, ended
     bad-frame            an invalid frame ended the session (not repeated for the same reason)
+    station-too-old      a station below host link 1.7 was declined (not repeated for the same station)
     replaced             another process has attached with this identity
     took-over            this new state replaces an older one of the same host
     stations             the list of stations has changed
@@ -82,6 +83,8 @@ _CONNECTED = (Phase.OPEN, Phase.ATTACHING)
 class AgentCore:
     """The protocol of one host. The driver runs ticks: `begin`, any inputs and calls, `expire`, `flush`.
 
+    The driver also reassembles fragments.
+
     Args:
         name: the host's name.
         stations: the stations of its credential. A list in `image` takes precedence.
@@ -91,7 +94,6 @@ class AgentCore:
         rng: the source of incarnations, the order of stations, and pauses.
         ephemeral: whether stations may remove the host 60 s after its connection ends.
         boot: the boot of the operating system, for a driver that uses `redelivery` and the session's `outcomes`.
-        version: the version of the host link to offer. From 1.2 on, the driver must reassemble fragments.
         key: the host's public key. With it, a permanent end of the membership is saved, and settles the receipts.
         opened: the device's clocks at the start, against which the lifetimes in `image` continue.
     """
@@ -107,7 +109,6 @@ class AgentCore:
         rng: random.Random,
         ephemeral: bool = False,
         boot: str = "",
-        version: tuple[int, int] = PROTOCOL_VERSION,
         key: str = "",
         opened: Instant = NO_INSTANT,
     ) -> None:
@@ -132,9 +133,7 @@ class AgentCore:
         self._session = Session(name, image, settings, self._effects, opened)
         self.keys = self._session.keys
         self.redelivery = Redelivery(image, settings, self._session, self._effects, boot)
-        self._attachment = Attachment(
-            name, stations, image, settings, self._effects, self._session, rng, ephemeral, version
-        )
+        self._attachment = Attachment(name, stations, image, settings, self._effects, self._session, rng, ephemeral)
         self._fast_reconnect = FastReconnect(self._attachment, self._session)
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
@@ -265,7 +264,7 @@ class AgentCore:
         self._session.liveness.expect_messages(self._now, duration)
 
     def probe(self) -> None:
-        """Send a PING, unless one is outstanding, to find out whether the stream is `drained`."""
+        """Send a PING, unless one is outstanding, to find the end of the backlog; see `backlog.py`."""
         if self._attachment.phase is Phase.OPEN and not self._session.liveness.awaits_pong:
             self._session.ping()
 
@@ -393,16 +392,6 @@ class AgentCore:
         return self._attachment.connecting
 
     @property
-    def drained(self) -> bool:
-        """Whether all outgoing messages are stored, and two PONGs in a row showed that nothing more is pending.
-
-        One PONG is not enough: it may have been sent before an acknowledgement opened the station's window.
-        """
-        session = self._session
-        pending = session.outbox or session.inbox.unacknowledged or self.parking.undelivered
-        return session.is_open and session.idle_pongs >= 2 and not pending
-
-    @property
     def is_revoked(self) -> bool:
         """Whether a station has ended this agent because its host is revoked."""
         return self._end is not None and self._end.code == "revoked"
@@ -525,9 +514,11 @@ class AgentCore:
         joined = frame.at == JOINED_AT and self._session.inbox.last_epoch == 0  # there was an older incarnation
         if frame.version[0] != PROTOCOL_VERSION[0]:
             self._finish("version", f"the station speaks version {frame.version[0]}.{frame.version[1]}")
+        elif not frame.lifetimes:  # a station of 0.6.0 names a lower version in WELCOME, so only this shows 1.7
+            attachment.decline_old_station(frame.stations)
         elif joined and not (self._settings.may_take_over or self._identity.renewed):
             self._finish("taken", TAKEN)
-        elif self._slept_in_epoch == attachment.epoch and frame.lifetimes:
+        elif self._slept_in_epoch == attachment.epoch:
             # A WELCOME arrives, and the device sleeps for an hour before the agent reads it. The reading of the
             # station's clock in it is then an hour old, and a message with a lifetime of a minute would still be
             # delivered.

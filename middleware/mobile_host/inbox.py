@@ -4,7 +4,10 @@ An entry is first *buffered* (received), then *delivered* (the application took 
 belong to one session. The *cursor* is the position before the first unacknowledged entry, or the last position received
 if there is none.
 
-**Replay.** From a HELLO until the next WELCOME the cursor is frozen, because the station may resume from any cursor
+**Replay.** This is the path without a resume token. Stored hosts that have none return through it, and use it until
+their token is valid.
+
+From a HELLO until the next WELCOME the cursor is frozen, because the station may resume from any cursor
 that it has received. Delivered but unacknowledged entries are remembered by their id (slot, n). An entry that is
 acknowledged while its position in the next session is unknown is a *late acknowledgement*, and is saved by its id. When
 the replay brings a remembered message, it takes its new position without being delivered again. A late acknowledgement
@@ -50,11 +53,12 @@ from roamcast.middleware.mobile_host.effects import (
     SubscriptionEnded,
 )
 from roamcast.middleware.mobile_host.ended import EndedSubscriptions
+from roamcast.middleware.mobile_host.fingerprints import fingerprint_of, row_of
 from roamcast.middleware.mobile_host.lifetimes import StationClock
 from roamcast.middleware.mobile_host.live_age import LiveAge
-from roamcast.middleware.mobile_host.optional_facts import Fingerprint, PresenceValue, Present
+from roamcast.middleware.mobile_host.optional_facts import PresenceValue, Present
 from roamcast.middleware.mobile_host.presence_order import PresenceOrder
-from roamcast.middleware.mobile_host.repeats import Repeats, fingerprint
+from roamcast.middleware.mobile_host.repeats import Repeats
 from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transfer
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -102,8 +106,8 @@ class Entry:
         """The bytes that it counts towards the next ACK."""
         self.number = 0
         """For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number."""
-        self.fingerprint: Fingerprint | None = None
-        """Set for a message in a session with a resume token."""
+        self.fingerprint: bytes | None = None
+        """For a message in a session with a resume token, its row as in `fingerprints.py`."""
         self.presence: PresenceValue | None = None
         """Set for delivered presence."""
         self.last_epoch = 0
@@ -333,7 +337,7 @@ class Inbox:
 
     def _find_orphans(self, grant: Grant) -> None:
         given = (entry for entry in self._delivered if isinstance(entry, Entry))
-        self.repeats.open(grant.past, [(one.fingerprint, (one.slot, one.n)) for one in given if one.fingerprint])
+        self.repeats.open(grant.past, [one.fingerprint for one in given if one.fingerprint])
 
     def renew(self) -> None:
         """Start a new incarnation, which has no session and has acknowledged nothing."""
@@ -388,9 +392,10 @@ class Inbox:
         if entry is None:
             entry = Entry(item.slot, item.n, len(item.body))
             if self.resume.is_granted and item.kind in MESSAGE_KINDS:
-                entry.fingerprint = fingerprint(item)
-                entry.acked = entry.fingerprint in self.repeats.orphans
-                if not entry.acked:
+                entry.fingerprint = row_of(item)
+                if self.repeats.orphans and fingerprint_of(entry.fingerprint) in self.repeats.orphans:
+                    entry.acked = True
+                else:
                     self._buffer.append((entry, item, own))
             elif item.kind in PLAIN_KINDS:
                 self._buffer.append((entry, item, own))
@@ -576,13 +581,13 @@ class Inbox:
                 self.pages.acknowledge(entry.transfer, entry.number if entry.retained else 0, entry.size)
                 has_transfer = True
             if entry.fingerprint is not None:
-                self.repeats.unsaved[entry.fingerprint] = entry.slot, entry.n
+                self.repeats.unsaved.append(entry.fingerprint)
             if entry.presence is not None:
                 presences.append(entry.presence)
             if self.resume.is_valid:
                 # This is a SUB whose retained message is unacknowledged, so the token cannot pass it yet. Unless it is
                 # remembered, a restart delivers the SUB again.
-                if not entry.settled:
+                if entry.retained_entry is not None and not entry.settled:
                     self.resume.sub_acknowledged(entry.number)
             elif (self.frozen or entry.last_epoch != self.last_epoch) and not entry.unrepeatable:
                 # The application acknowledges a message after HELLO has reported the cursor, so the next session will

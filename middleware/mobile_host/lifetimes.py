@@ -13,10 +13,6 @@ from typing import Final, NamedTuple
 
 from roamcast.middleware.mobile_host.live_age import DRIFT
 
-NO_LIFETIMES_HOST: Final = "(no ttl)"
-"""A name that no host can have. It replaces the recipient of a message whose lifetime the station would ignore."""
-NO_LIFETIMES: Final = "the station does not support ttl; upgrade all stations, or send the message without it"
-
 
 class Instant(NamedTuple):
     """A simultaneous reading of the device's clocks."""

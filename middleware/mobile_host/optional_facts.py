@@ -1,15 +1,15 @@
-"""The facts of the agent's state that earlier releases skip, so that an application's update can be rolled back.
+"""The facts of the agent's state that have no tag of their own.
 
-Releases 0.1.0 and 0.2.0 refuse a state with an unknown tag. They ignore an `Acked` fact of another session, and
-anything in its list `forget` that they do not remember. An optional fact is therefore stored as `Acked` of the session
-`SESSION`, with its index in `OPTIONAL_FACTS` as the cursor and its values in that list. A release that skips a fact
-drops it when it compacts the state, so each must have a safe meaning when it is missing.
+Such an optional fact is stored as `Acked` of the session `SESSION`, with its index in `OPTIONAL_FACTS` as the cursor
+and its values in the list `forget`. An unknown index is skipped, and a stored state may lack any of these facts, so
+each must have a safe meaning when it is missing.
 
     fact         durable before
     Proof        the facts that it supports: it is saved with the next fact
     Lost         the Welcomed of the session that reported it (the same Save)
     LastChange   nothing; only a compacted state has it
-    Received     the Token that covers its messages (the same Save)
+    Remembered   the Token that covers its messages (the same Save)
+    Received     nothing; only stored states have it
     Stable       nothing; if it is lost, some messages are remembered for longer
     Present      the Acked, LateAck or Token that covers its events (the same Save)
     Excluded     nothing; if it is lost, a station reports the end again
@@ -26,19 +26,14 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from roamcast.middleware.mobile_host.fingerprints import split_rows
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
-from roamcast.middleware.model.rows import MessageId, Vector, entry
+from roamcast.middleware.model.rows import Vector
 
 SESSION: Final = -1
-UNSTABLE_MAX: Final = 1_000
-"""The number of `Received` messages that the state keeps. The oldest is forgotten first."""
 PRESENCES_MAX: Final = 10_000
 """The number of hosts whose presence the state keeps. The one that has been unchanged for longest is dropped first."""
 
-Fingerprint = tuple[str, int, int, int]
-"""A message's sender, the low 32 bits of its incarnation, its sequence number, and a checksum of topic and body."""
-Unstable = dict[Fingerprint, MessageId]
-"""The acknowledged messages that may exist at only one station, oldest first."""
 PresenceValue = tuple[str, int, int, bool]
 """A host, the low 32 bits of its incarnation, its epoch, and whether it is offline."""
 Presences = dict[tuple[str, int], tuple[int, bool]]
@@ -68,17 +63,25 @@ class LastChange:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
-class Received:
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
+class Remembered:
     """The application has acknowledged these messages, which may exist at only one station; see repeats.py."""
 
+    rows: tuple[bytes, ...]
+    """As in fingerprints.py."""
+
+
+@dataclass(frozen=True, slots=True)
+class Received:
+    """The form of `Remembered` in the states of releases up to 0.6.0."""
+
     messages: tuple[tuple[str, int, int, int, int, int], ...]
-    """The fingerprint and the id of each."""
+    """The arguments of `fingerprints.row_from` for each message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stable:
-    """Every station has these entries, so the `Received` messages among them cannot come again."""
+    """Every station has these entries, so the `Remembered` messages among them cannot come again."""
 
     vector: Vector
 
@@ -94,7 +97,7 @@ class Present:
 class Marking:
     """Every run since this fact was saved has recorded its deliveries in `Given` facts; see redelivery.py.
 
-    Release 0.1.0 saves neither fact, so a state without both may hide deliveries.
+    A state from release 0.1.0 has neither fact, and may hide deliveries.
     """
 
 
@@ -152,6 +155,7 @@ OptionalFact = (
     | Dated
     | Keyed
     | KeysTrimmed
+    | Remembered
 )
 OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Proof,
@@ -166,29 +170,9 @@ OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Dated,
     Keyed,
     KeysTrimmed,
+    Remembered,
 )
 """Append only. An unknown index is skipped."""
-
-
-def remember(unstable: Unstable, fact: Received) -> None:
-    """Apply `fact` to `unstable`."""
-    for message in fact.messages:
-        unstable[message[:4]] = message[4:]
-    for oldest in list(islice(unstable, max(0, len(unstable) - UNSTABLE_MAX))):
-        del unstable[oldest]
-
-
-def forget(unstable: Unstable, fact: Stable) -> bool:
-    """Apply `fact` to `unstable`. Return whether that has changed it."""
-    stable = [message for message, (slot, n) in unstable.items() if n <= entry(fact.vector, slot)]
-    for message in stable:
-        del unstable[message]
-    return bool(stable)
-
-
-def received(unstable: Unstable) -> Received:
-    """Return the fact that lists `unstable`."""
-    return Received(tuple([(*message, *ident) for message, ident in unstable.items()]))
 
 
 def expiring(lifetimes: dict[int, Lifetime]) -> list[Expiring]:
@@ -209,6 +193,8 @@ def pack(fact: OptionalFact) -> list[Any]:
     """Return the field values of the `Acked` fact that stands for `fact`."""
     values: list[Any]
     match fact:
+        case Remembered():
+            values = [b"".join(fact.rows)]
         case Received(rows) | Present(rows):
             values = [value for row in rows for value in row]
         case Proof(data) | Keyed(data):
@@ -235,6 +221,8 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
     if index >= len(OPTIONAL_FACTS):
         return None
     kind, values = OPTIONAL_FACTS[index], [value for _, value in pairs]
+    if kind is Remembered:
+        return Remembered(split_rows(*values))
     if kind is Received:
         return Received(_rows(values, 6))
     if kind is Present:

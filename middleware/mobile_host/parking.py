@@ -24,7 +24,7 @@ BYTES_MAX: Final = 8 * MIB
 _TYPES: Final = (Delivered, Discontinuity, StateLost, SubscriptionEnded)
 """An event is stored as its index here, followed by its fields without the token. Append only, fields too."""
 _DATES: Final = ("time", "expires")
-"""The fields that are in a `Dated` fact instead, because release 0.2.0 refuses an event with them."""
+"""The fields that are stored in a `Dated` fact instead of the event."""
 
 
 class Parking:

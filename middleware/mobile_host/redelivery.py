@@ -6,9 +6,8 @@ of a session saves the exact marks. After a crash, the messages that had reached
 
 Marks are written but not synced, except for a session's first record, which names the current boot of the operating
 system. If a later boot finds that record, further marks may have been lost with the power. The agent is then in *doubt*
-about all messages, as is a new incarnation that replaces an older one. The doubt ends with the backlog: at the
-position that a PONG names, or with an older station after two PONGs in a row without messages. It also ends after more
-messages than a station sends without an ACK.
+about all messages, as is a new incarnation that replaces an older one. The doubt ends with the backlog, at the
+position that a PONG names. It also ends after more messages than a station sends without an ACK.
 
 A state that has had a session, and has neither marks nor `Marking`, starts in doubt too.
 
@@ -66,8 +65,8 @@ class Redelivery:
         """The place of the last SUB, if it was given for the first time."""
         self.doubt = stored.doubt or stored.boot == UNKNOWN_BOOT or stored.boot not in ("", boot)
         self._is_marking = image.is_marking
-        # Release 0.1.0 saves no marks. After an upgrade, a message that it had delivered and not acknowledged would
-        # come again without the flag `redelivered`.
+        # A state from release 0.1.0 has no marks. A message that was delivered and not acknowledged then would come
+        # again without the flag `redelivered`.
         if boot and image.last_epoch and not (image.is_marking or self._has_saved_marks):
             self.doubt = True
         self._has_orphans = False
@@ -134,9 +133,10 @@ class Redelivery:
         else:
             self._idle_pongs = self._idle_pongs + 1 if self._window_is_open() else 0
         self._backlog.update()
-        has_arrived = self._idle_pongs >= 2 if self._backlog.end is None else self._backlog.is_received
-        if has_arrived or self._entries > self._window * self._settings.window_excess:
+        if self._backlog.is_received or self._entries > self._window * self._settings.window_excess:
             self._end_doubt(self._inbox.newest_buffered())
+        # The stream need not reach the position that a PONG has named, because the last entries may be for other hosts.
+        # Without another PING, new messages would count as redelivered until the next regular one.
         elif self._idle_pongs == 1 and not self._session.liveness.awaits_pong:
             self._session.ping()
 

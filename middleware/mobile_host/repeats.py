@@ -11,45 +11,33 @@ and a sender whose state was restored together with the station uses the same nu
 from __future__ import annotations
 
 from collections.abc import Iterable
-from zlib import crc32
 
-from roamcast.middleware.mobile_host.optional_facts import (
-    Fingerprint,
-    Received,
-    Stable,
-    Unstable,
-    forget,
-    received,
-    remember,
-)
-from roamcast.middleware.model.rows import Item, MessageId, Vector, entry
-
-
-def fingerprint(item: Item) -> Fingerprint:
-    """Return what a message and its resend have in common."""
-    return item.sender, item.incarnation32, item.number, crc32(item.body, crc32(item.topic.encode()))
+from roamcast.middleware.mobile_host.fingerprints import Unstable, fingerprint_of, forget, not_covered, unstable_of
+from roamcast.middleware.mobile_host.optional_facts import Remembered
+from roamcast.middleware.model.rows import Vector
 
 
 class Repeats:
-    """The messages that one host may be sent again."""
+    """The messages that one host may be sent again, as the rows of `fingerprints.py`."""
 
     def __init__(self, stored: Unstable) -> None:
-        self._unstable = dict(stored)
-        self.unsaved: Unstable = {}
+        self._unstable = unstable_of(stored)
+        self.unsaved: list[bytes] = []
         """The messages that the application has acknowledged in this tick. The inbox adds them."""
-        self.orphans: Unstable = {}
+        self.orphans: dict[bytes, bytes] = {}
+        """The rows of the orphans, by their fingerprints."""
 
-    def open(self, past: Vector, unacknowledged: Iterable[tuple[Fingerprint, MessageId]]) -> None:
+    def open(self, past: Vector, unacknowledged: Iterable[bytes]) -> None:
         """Start a session at a station that has delivered `past`."""
-        messages = (*self.orphans.items(), *self._unstable.items(), *self.unsaved.items(), *unacknowledged)
-        self.orphans = {message: (slot, n) for message, (slot, n) in messages if n > entry(past, slot)}
+        rows = (*self.orphans.values(), *self._unstable, *self.unsaved, *unacknowledged)
+        self.orphans = {fingerprint_of(row): row for row in not_covered(rows, past)}
 
-    def take_unsaved(self) -> Received:
+    def take_unsaved(self) -> Remembered:
         """Return the fact for this tick's acknowledgements."""
-        fact, self.unsaved = received(self.unsaved), {}
-        remember(self._unstable, fact)
+        fact, self.unsaved = Remembered(tuple(self.unsaved)), []
+        self._unstable += fact.rows
         return fact
 
-    def forget(self, stable: Stable) -> bool:
+    def forget(self, stable: Vector) -> bool:
         """Forget the messages that every station has. Return whether there were any."""
         return forget(self._unstable, stable)

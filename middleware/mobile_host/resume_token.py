@@ -1,16 +1,22 @@
 """The resume token: the host's position in a form that every station understands (docs/internals/failover.md).
 
-A station with failover reports its DELIV vector at each entry. The agent orders nothing with these vectors. It merges
+A station reports its DELIV vector at each entry. The agent orders nothing with these vectors. It merges
 them into the three vectors of a `ResumeToken`, stores two of them, and returns them in HELLO and ACK.
 
-The first session that grants a token may still replay entries by id (`inbox`). The token becomes *valid* once that is
-over, and stays valid for the rest of the incarnation.
+A stored host that has no token returns through replay by id (`inbox`), which goes on in the first session that grants
+one. The token becomes *valid* once that is over, and stays valid until a WELCOME without a grant or a new incarnation.
+
+`past` keeps the host away from a station that lacks something that the host has seen, so it is durable before the
+application sees that. With a station that is *alone* (`Welcome.is_alone`), it need only be written. Any other station
+that can ever admit the host starts from a copy of this one's store, which is taken after the session has ended. So even
+if a power failure takes `past` back, no station can lack what the session has brought.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from typing import NamedTuple, Protocol
+from itertools import takewhile
+from typing import Protocol
 
 from roamcast.middleware.mobile_host.state import Token
 from roamcast.middleware.model.host_frames import JOINED_AT, Grant, ResumeToken
@@ -32,13 +38,9 @@ class StreamEntry(Protocol):
         """Whether it has been acknowledged, together with any retained message."""
 
 
-class _Mark(NamedTuple):
-    """A point of the stream, and the vector that covers everything up to it."""
-
-    position: int
-    vector: Vector
-    entry: StreamEntry | None
-    """The entry at that point; None if the stream only skipped entries."""
+_Mark = tuple[int, Vector, StreamEntry | None]
+"""A position of the stream, the vector that covers everything up to it, and its entry, or None if the stream only
+skipped entries. There is one for each message, and a plain tuple is the cheapest to make."""
 
 
 class TokenTracker:
@@ -74,7 +76,7 @@ class TokenTracker:
         self._received = list(grant.base)
         self._past = raised(self._past, grant.past)
         if at in (-1, JOINED_AT):  # no spool comes first
-            self._marks.append(_Mark(at, grant.base, None))
+            self._marks.append((at, grant.base, None))
 
     def close(self) -> None:
         """End the session: forget the entries that have not been delivered, and note where the next one starts."""
@@ -83,13 +85,8 @@ class TokenTracker:
             self._acked = ()
             self._marks.clear()
             return
-        passed: deque[_Mark] = deque()
-        for mark in self._marks:
-            if mark.entry is not None and not mark.entry.passed:
-                break
-            passed.append(mark)
-        self._marks = passed
-        self._given = raised(self._given, passed[-1].vector if passed else self._acked)
+        self._marks = deque(takewhile(lambda mark: mark[2] is None or mark[2].passed, self._marks))
+        self._given = raised(self._given, self._marks[-1][1] if self._marks else self._acked)
 
     def token(self) -> ResumeToken | None:
         """Return the token for a HELLO, or None if there is no valid one."""
@@ -106,20 +103,27 @@ class TokenTracker:
 
     def received(self, position: int, stream_entry: StreamEntry) -> None:
         """Add the frame's next entry, while `is_granted`. One at a negative position is replayed, and has no vector."""
-        if position >= 0:
-            self._raise(self._received, stream_entry.slot, stream_entry.n)
-            self._marks.append(_Mark(position, self._vector_at(self._received, position), stream_entry))
+        if position < 0:
+            return
+        received, slot = self._received, stream_entry.slot
+        if slot >= len(received):  # `_raise`, without the cost of a call for each message
+            received += [0] * (slot + 1 - len(received))
+        if stream_entry.n > received[slot]:
+            received[slot] = stream_entry.n
+        vector = self._vector_at(received, position) if self._skipped else tuple(received)
+        self._marks.append((position, vector, stream_entry))
 
     def end_frame(self, last: int) -> None:
         """End a frame whose positions extend to `last`."""
         if not self.is_granted or last < -1:
             return
         vector = self._vector_at(self._received, last)
-        extends_last = self.is_valid and bool(self._marks) and self._marks[-1].entry is None
+        extends_last = self.is_valid and bool(self._marks) and self._marks[-1][2] is None
         if len(self._marks) == self._marks_before_frame and not extends_last:
-            self._marks.append(_Mark(last, vector, None))
+            self._marks.append((last, vector, None))
         else:
-            self._marks[-1] = self._marks[-1]._replace(vector=vector)
+            position, _, stream_entry = self._marks[-1]
+            self._marks[-1] = position, vector, stream_entry
         self._past = raised(self._past, vector)
 
     def _vector_at(self, received: list[int], position: int) -> Vector:
@@ -149,15 +153,15 @@ class TokenTracker:
         vector = None
         # Delivery is not enough. Stations delete what `acked` covers, so a message would be lost if the process crashed
         # while the application was still handling it.
-        while marks and ((first := marks[0].entry) is None or first.settled):
-            vector = marks.popleft().vector
+        while marks and ((first := marks[0][2]) is None or first.settled):
+            vector = marks.popleft()[1]
         if vector is not None:
             self._acked = raised(self._acked, vector)
 
     def advance_to(self, cursor: int) -> bool:
         """Move a token that is not valid yet to the session's `cursor`. Return whether it has a vector there."""
-        while self._marks and self._marks[0].position <= cursor:
-            self._acked = self._marks.popleft().vector
+        while self._marks and self._marks[0][0] <= cursor:
+            self._acked = self._marks.popleft()[1]
         return bool(self._acked)
 
     def may_follow(self, slot: int, n: int) -> bool:

@@ -18,7 +18,7 @@ from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
 from roamcast.middleware.mobile_host.idempotency import IdempotencyKeys
 from roamcast.middleware.mobile_host.inbox import Inbox
-from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, NO_LIFETIMES, NO_LIFETIMES_HOST, Instant, Lifetime
+from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
 from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, Stable
@@ -35,7 +35,6 @@ from roamcast.middleware.model.host_frames import (
     LIVE_BYTES_MAX,
     Ack,
     Data,
-    Fates,
     Heard,
     Leave,
     LinkOptions,
@@ -57,40 +56,24 @@ from roamcast.middleware.model.host_frames import (
     Wait,
     Welcome,
 )
-from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind, has_expired
 from roamcast.middleware.model.settings import MS, SECOND
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 _SUB = Kind.SUB  # reading a member of an enum is slow
+_STAMPED_KINDS = (Kind.TOPIC, Kind.RETAINED)
 FRAME_OVERHEAD = 48
 ITEM_OVERHEAD = 16
 """Approximate wire bytes of a frame and of a message in it, without names and body."""
 ACK_WITH_DATA_INTERVAL = 100 * MS
 """An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange."""
-NO_HEADERS_HOST = "(no headers)"
-"""A name that no host can have. A message that the station cannot carry goes there, empty, to use up its number."""
-NO_HEADERS = "the station does not support headers and replies; upgrade it, or send the message without them"
-PLACEHOLDER_REFUSALS = (EXPIRED_REFUSAL, f"host {EXPIRED!r} ", f"no member host {EXPIRED!r}")
-"""The starts of the reasons with which stations of this release, 0.2.0 and 0.1.0 refuse a placeholder."""
 DEADLINE_CAPPED = (
     "a deadline of {:g} s exceeds the group's live-delta of {:g} s, and a live message never waits for its recipient; "
     "for a message that should wait for a limited time, pass ttl instead"
 )
 
 SessionFrame = (
-    Msg
-    | Uack
-    | Pong
-    | Wait
-    | Fates
-    | Unsubscribed
-    | LiveMsg
-    | LiveRefused
-    | Fragment
-    | Progress
-    | Rejected
-    | RetainedPage
+    Msg | Uack | Pong | Wait | Unsubscribed | LiveMsg | LiveRefused | Fragment | Progress | Rejected | RetainedPage
 )
 
 
@@ -119,17 +102,17 @@ class Session:
         self.keys = IdempotencyKeys(image, settings.idempotency_keys, self.outbox, effects)
         self.liveness = Liveness(settings)
         self.is_open = False
+        self.is_station_alone = False
+        """Whether a session is open at the group's only station; see `resume_token.py`."""
         self.opened_at = 0
-        self.idle_pongs = 0
-        """Consecutive PONGs that arrived while nothing was unacknowledged."""
         self.pongs = 0
         """The number of PONGs in this session."""
         self.backlog_end: int | None = None
-        """The position that covers all that the station had for this host at its last PONG; None if it did not say."""
+        """The position that covers all that the station had for this host at its last PONG; None before one."""
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
-        """The options of the current connection; None if its station speaks host link 1.1."""
+        """The options of the current connection; None until they arrive, or if that frame was lost."""
         self.proof = image.proof
         """The newest proof from a station."""
         self._refusals: dict[int, Receipt] = {}
@@ -139,10 +122,8 @@ class Session:
         self._live_uplink = LiveUplink(0)
         self._live_number = 0
         """The number of the last live message. They count down from -1, so that they differ from sequence numbers."""
-        self._has_lifetimes = False
-        """Whether the session's station supports `ttl`."""
         self._live_delta = 0
-        """The group's `live-delta` in microseconds, from the session's WELCOME; 0 if the station does not say."""
+        """The group's `live-delta` in microseconds, from the session's WELCOME."""
         self._reported_delta = 0
         self._name = name
         self._settings = settings
@@ -159,7 +140,7 @@ class Session:
         self._ack_with_data_at = 0
         """The time from which an ACK accompanies a message again."""
         self._timestamps: Timestamps | None = None
-        """The clock of the current session; None if its station sets the timestamps."""
+        """The clock of the current session; None without a grant, when the station sets the timestamps."""
 
     # ---- begin and end ----
 
@@ -182,15 +163,16 @@ class Session:
         """
         self.expire_unsent()
         self.is_open = True
+        self.is_station_alone = frame.is_alone
         self.opened_at = self.now
-        self.idle_pongs = self.pongs = 0
+        self.pongs = 0
         self.backlog_end = None
         self._epoch = frame.epoch
         self._refusals.clear()
         self._live_uplink = LiveUplink(self.now)
         self._live_pause = PingBarrier()
         self._window = frame.window_entries
-        self._has_lifetimes, self._live_delta = frame.lifetimes, frame.live_delta
+        self._live_delta = frame.live_delta
         self._ack_entries = min(self._settings.ack_entries, max(1, self._window // 4))
         self._ack_bytes = self._settings.ack_bytes
         if self.options is not None:
@@ -206,7 +188,7 @@ class Session:
         self._keep_proof(frame.proof)
         self._stored(frame.last_number, None, absent)
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
-        self.inbox.clock.open(self.now, frame.reading if frame.lifetimes else 0)
+        self.inbox.clock.open(self.now, frame.reading)
         self._timestamps = None
         if frame.grant is not None:
             latest = max([frame.grant.clock, *(entry.timestamp for entry in self.outbox.entries.values())])
@@ -229,7 +211,7 @@ class Session:
 
     def close(self) -> None:
         """End the session. Buffered messages are dropped, and the next session replays them."""
-        self.is_open = False
+        self.is_open = self.is_station_alone = False
         self.liveness.stop_waiting()
         self.inbox.drop_buffer()
 
@@ -296,9 +278,6 @@ class Session:
                     self._refusals[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
             case Wait():
                 self.liveness.wait(frame, self.now)
-            case Fates(epoch, absent):
-                if epoch == self._epoch:
-                    self._report_lost(absent)
             case LiveRefused(code, text, tag):
                 self._effects.report("live-refused", code=code, text=text)
                 # The receipts of live messages have negative numbers, and the tag is the absolute value.
@@ -314,8 +293,7 @@ class Session:
         """Apply the station's answer to a PING. Return why the session is over, or None."""
         if self._timestamps is not None and frame.reading:
             self._timestamps.set_wall_clock(frame.reading, self.now)
-        if self._has_lifetimes:
-            self.inbox.clock.observe(self.now, frame.reading, self.liveness.asked_at)
+        self.inbox.clock.observe(self.now, frame.reading, self.liveness.asked_at)
         self.liveness.ponged(self.now)
         self._live_uplink.ponged(self.now, self.liveness.delay.shortest_round_trip)
         if self._live_pause.ponged():
@@ -327,15 +305,14 @@ class Session:
         self.outbox.replicated(frame.safe)
         self._keep_proof(frame.proof)
         self.liveness.limit_idle_ping(frame.ping_max * SECOND, self.now)
-        if frame.stable and self.inbox.repeats.forget(stable := Stable(frame.stable)):
-            self._effects.save_lazily(stable)
+        if frame.stable and self.inbox.repeats.forget(frame.stable):
+            self._effects.save_lazily(Stable(frame.stable))
         self._raise_seen(frame.passed)
         # If the last MSG of a burst is lost, no later frame has a `prev` that shows the gap. Its messages would
         # wait until the station had something else to send.
         if frame.sent > self.inbox.position or frame.pages > self.inbox.pages.received:
             return "frame lost"
         self.inbox.pages.repeat_report()
-        self.idle_pongs = 0 if self.inbox.unacknowledged else self.idle_pongs + 1
         self.pongs += 1
         self.backlog_end = frame.end
         return None
@@ -377,7 +354,6 @@ class Session:
         inbox.advance()
         self._extend_timeouts(frame.entries)
         (self.liveness.record_received if frame.entries else self.liveness.record_answer)(self.now)
-        self.idle_pongs = 0
         self._check_clock(frame.entries)
         if inbox.unacknowledged > self._window * self._settings.window_excess:
             return "window exceeded"
@@ -407,7 +383,6 @@ class Session:
         self.inbox.put_page(((owner, item, self._is_own(item)) for owner, item in frame.entries), frame.is_last)
         self._extend_timeouts(frame.entries)
         self.liveness.record_traffic(self.now)
-        self.idle_pongs = 0
         self._check_clock(frame.entries)
         return None
 
@@ -422,7 +397,7 @@ class Session:
             self._timestamps.follow(frame.clock)
         message = LiveDelivered(0, frame.id, frame.sender, frame.incarnation32, frame.kind, frame.topic, frame.body)
         age = self.inbox.put_live(message, self.now, frame.at, frame.left)
-        if not self._live_pause.pending and age > self._settings.live_backlog and self.options is not None:
+        if not self._live_pause.pending and age > self._settings.live_backlog:
             self._pause_live()
         if self._live_pause.pending:
             self.liveness.received(self.now, FRAME_OVERHEAD + ITEM_OVERHEAD + len(frame.body))
@@ -488,7 +463,7 @@ class Session:
                 self._effects.emit(Receipt(number, "stored", last_id if number == last_number else None))
         return len(self.outbox.entries) < before
 
-    def _report_lost(self, absent: Sequence[int], absent_from: int = 0) -> None:
+    def _report_lost(self, absent: Sequence[int], absent_from: int) -> None:
         """Emit `lost` receipts for the stored messages in `absent`, which no remaining station has."""
         for first, last in _runs(absent, absent_from):
             self.outcomes.lose(first, last)
@@ -511,7 +486,8 @@ class Session:
             self._effects.save(Expiring(numbers[0], numbers[-1], lifetime))
         if self.is_open and numbers:
             self.outbox.highest_sent = numbers[-1]
-            self._stamp(numbers)
+            if kind in _STAMPED_KINDS:
+                self._stamp(numbers)
             if len(entries) == len(numbers):
                 self.liveness.progress(self.now, outstanding=True)
             self._send_data(numbers)
@@ -528,7 +504,7 @@ class Session:
 
         The estimate of that clock lags by the delay of the downlink, so a whole round trip is added.
         """
-        wall = self.inbox.clock.at(self.now) if self._has_lifetimes else 0
+        wall = self.inbox.clock.at(self.now)
         return wall and wall + self.liveness.delay.shortest_round_trip
 
     def _stamp(self, numbers: Iterable[int]) -> None:
@@ -538,7 +514,7 @@ class Session:
         stamped = []
         for number in numbers:
             entry = self.outbox.entries[number]
-            if entry.kind in (Kind.TOPIC, Kind.RETAINED) and not entry.timestamp:
+            if entry.kind in _STAMPED_KINDS and not entry.timestamp:
                 entry.timestamp = self._timestamps.next(self.now)
                 stamped.append((number, entry.timestamp))
         if stamped:
@@ -559,8 +535,6 @@ class Session:
         number = self._live_number
         if not self.is_open or not room or self._uplink_congested():
             return self.drop_live(number, "congested" if self.is_open else "not-attached")
-        if self._cannot_carry(payload):
-            return self.drop_live(number, "no-headers")
         delta = self._live_delta
         if deadline > delta > 0 and delta != self._reported_delta:
             self._reported_delta = delta
@@ -583,9 +557,6 @@ class Session:
         if not self.liveness.awaits_pong and self._live_uplink.probe_due(self.now):
             self.ping()
         return Receipt(number, "sent")
-
-    def _cannot_carry(self, payload: bytes) -> bool:
-        return (self.options is None or not self.options.properties) and has_properties(payload)
 
     def _uplink_congested(self) -> bool:
         return self._live_uplink.congested(self.now, self.liveness.delay.shortest_round_trip) or self.liveness.stalled(
@@ -704,13 +675,7 @@ class Session:
             # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
             # again.
             times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
-            if times and not self._has_lifetimes:
-                self._refusals[number] = Receipt(number, "refused", reason=NO_LIFETIMES)
-                send(Data(epoch, number, entry.cursor, NO_LIFETIMES_HOST, b""))
-            elif self._cannot_carry(entry.body):
-                self._refusals[number] = Receipt(number, "refused", reason=NO_HEADERS)
-                send(Data(epoch, number, entry.cursor, NO_HEADERS_HOST, b""))
-            elif entry.kind:
+            if entry.kind:
                 kind = Kind(entry.kind)
                 # Positional, because keywords would add about 1 us to every message.
                 send(TopicData(epoch, number, entry.cursor, kind, entry.to or "", entry.body, entry.timestamp, *times))
@@ -722,7 +687,6 @@ class Session:
 
 
 def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:
-    if reason.startswith(PLACEHOLDER_REFUSALS):
+    if reason.startswith(EXPIRED_REFUSAL):
         return Receipt(number, "expired")
-    reason = NO_HEADERS if NO_HEADERS_HOST in reason else NO_LIFETIMES if NO_LIFETIMES_HOST in reason else reason
     return Receipt(number, "refused", refusal_id, reason=reason)

@@ -80,16 +80,17 @@ class AgentSettings:
     ack_delay: int = SECOND
     """Microseconds for which an acknowledgement may wait before an ACK is sent."""
     ping_active: int = Default(5 * SECOND)
-    """Microseconds between pings after traffic, and while anything is unacknowledged. With failover, the default is
-    3 s. A confirmed message counts as an answered ping, unless you pass a value for this or for `active_period`."""
+    """Microseconds between pings after traffic, and while anything is unacknowledged. The default is 3 s once the
+    host's resume token is valid. A confirmed message counts as an answered ping, unless you pass a value for this or
+    for `active_period`."""
     active_period: int = Default(30 * SECOND)
-    """With failover: microseconds after the last traffic for which pings continue at the interval `ping_active`. A lone
-    message after so long a pause causes no pings, unless you pass a positive value for this or for `ping_active`."""
+    """Microseconds after the last traffic for which pings continue at the interval `ping_active`. A lone message after
+    so long a pause causes no pings, unless you pass a positive value for this or for `ping_active`."""
     ping_idle: int = 240 * SECOND
     """Microseconds between pings on an idle connection. The agent shortens the interval behind a NAT."""
     answer_timeout: int = Default(10 * SECOND)
-    """Microseconds after which an unanswered ping, message or request to leave ends the session. With failover, the
-    default for a station that is entirely silent is 3 s on a fast link, and up to 10 s on a slow one."""
+    """Microseconds after which an unanswered ping, message or request to leave ends the session. With a valid token,
+    the default for a station that is entirely silent is 3 s on a fast link, and up to 10 s on a slow one."""
     allowance_max: int = 20 * SECOND
     """The link's measured delay is added to every timeout, up to this many microseconds."""
     timeout_backoff_max: int = 120 * SECOND

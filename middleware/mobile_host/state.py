@@ -17,14 +17,14 @@ reordered.
     SubsEnded.ended     the first ACK of the session whose WELCOME reported it, after which it is not repeated
     SubsEnded.told      nothing; if it is lost, the notice is delivered again
     Told                nothing; if it is lost, the notice is delivered again
-    Token               an entry that it covers is delivered, a frame reports it, or `ack` returns
+    Token               an entry that it covers is delivered (see resume_token.py), a frame reports it, or `ack` returns
     Stamped             the DATA of its messages
     Failed              the OutboxTrimmed, Welcomed or Acked that covers its message (the same Save)
     Given               a session's first message is delivered; later ones are only written (see redelivery.py)
     Unfinished          the Acked, LateAck or Token that covers its SUB (the same Save)
     Stations            nothing; if it is lost, the previous list is used
 
-optional_facts.py has the facts that earlier releases skip.
+optional_facts.py has the facts without a tag of their own.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
 from itertools import takewhile
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from roamcast.middleware.mobile_host import optional_facts
+from roamcast.middleware.mobile_host.fingerprints import Unstable, forget, row_from, unstable_of
 from roamcast.middleware.mobile_host.key_table import KeyTable
 from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.mobile_host.optional_facts import (
@@ -51,8 +52,8 @@ from roamcast.middleware.mobile_host.optional_facts import (
     Present,
     Proof,
     Received,
+    Remembered,
     Stable,
-    Unstable,
 )
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.rows import Kind, MessageId, Vector
@@ -318,15 +319,15 @@ def to_plain(fact: Fact) -> list[Any]:
     """Return a fact's tag and field values.
 
     The payload of Queued is stored as its body and, last, its properties. Those and a default `kind` are omitted if
-    possible, for earlier releases.
+    possible.
     """
     if type(fact) is Queued:
         properties, body = payloads.split(fact.body)
         plain = [_QUEUED_TAG, fact.number, fact.to, body, fact.sent]
         return [*plain, fact.kind, properties] if properties else [*plain, fact.kind] if fact.kind else plain
-    if isinstance(fact, OptionalFact):
-        return [_ACKED_TAG, *optional_facts.pack(fact)]
-    tag, names = _FIELDS[type(fact)]
+    if (layout := _FIELDS.get(type(fact))) is None:
+        return [_ACKED_TAG, *optional_facts.pack(cast(OptionalFact, fact))]
+    tag, names = layout
     return [tag, *[getattr(fact, name) for name in names]]
 
 
@@ -430,7 +431,7 @@ class AgentImage:
     proof: bytes = b""
     last_change: int = 0
     """See `LastChange`."""
-    unstable: Unstable = field(default_factory=dict)
+    unstable: Unstable = field(default_factory=unstable_of)
     presences: Presences = field(default_factory=dict)
     is_marking: bool = False
     """See `Marking`."""
@@ -468,12 +469,14 @@ class AgentImage:
                 self._trim(fact.upto)
             case Token():
                 self.token = fact
+            case Remembered():
+                self.unstable += fact.rows
             case Proof():
                 self.proof = fact.proof
             case Received():
-                optional_facts.remember(self.unstable, fact)
+                self.unstable.extend(row_from(*message) for message in fact.messages)
             case Stable():
-                optional_facts.forget(self.unstable, fact)
+                forget(self.unstable, fact.vector)
             case Present():
                 optional_facts.update_presences(self.presences, fact)
             case Expiring(first, last, lifetime):
@@ -577,7 +580,7 @@ class AgentImage:
             (Proof(self.proof), self.proof),
             (Marking(), self.is_marking),
             (LastChange(self.last_change), self.last_change != self.highest),
-            (optional_facts.received(self.unstable), self.unstable),
+            (Remembered(tuple(self.unstable)), self.unstable),
             (Present(tuple((*host, *order) for host, order in self.presences.items())), self.presences),
             (Keyed(bytes(self.keys)), self.keys),
         ]
@@ -609,7 +612,7 @@ class AgentImage:
         self.lost_ranges = ()
         self.proof = b""
         self.last_change = checkpoint.highest
-        self.unstable = {}
+        self.unstable = unstable_of()
         self.presences = {}
         self.is_marking = False
         self.excluded = None

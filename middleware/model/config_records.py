@@ -118,9 +118,9 @@ class LanPacket:
     entries: tuple[Entry, ...] = ()
     """Entries for the receiver to merge."""
     progress: LanProgress | None = None
-    """The sender's report. Only members with station link 2.3 exchange one."""
+    """The sender's report. It sends none to a node that it does not know as a member."""
     step: LanStep | None = None
-    """The rest of the report, from station link 2.4."""
+    """The rest of the report."""
 
 
 @dataclass(slots=True, frozen=True)

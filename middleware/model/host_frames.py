@@ -8,8 +8,8 @@ protocol, and transport/wire.cddl the encoding, which follows the order of the f
 - A *sequence number* (`number`) counts the messages that a host sends during one incarnation, from 1.
 - (slot, n) is a message id: the slot of the origin station and the number in that station's stream.
 - A `body` is a payload (`model.payloads`), which includes the message's headers.
-- In version 1.3, a vector with one counter per slot covers all log entries up to these numbers. The fields of that
-  version have their default values in a session without a `Grant`.
+- A vector has one counter per slot, and covers all log entries up to these numbers. The fields that serve the resume
+  token have their default values in a session without a `Grant`.
 """
 
 from __future__ import annotations
@@ -20,39 +20,16 @@ from typing import Final
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind, Vector
 
-VERSION_1_1 = (1, 1)
-"""(major, minor) of the basic host link. `transport.wire` explains how versions are negotiated and added."""
-
-VERSION_1_2 = (1, 2)
-"""The version of a host link with FRAGMENT, PROGRESS, LINK_OPTIONS, LIVE_FLOW and REJECTED. An agent offers it in
-HELLO, and a station accepts it with LINK_OPTIONS. Otherwise neither side sends these frames."""
-
-VERSION_1_3 = (1, 3)
-"""The version with the resume token (docs/internals/failover.md). An agent offers it in HELLO, and a station accepts it
-with a `Grant` in WELCOME."""
-
-VERSION_1_4 = (1, 4)
-"""The version with DATA_RUN and TOPIC_RUN. An agent offers it in HELLO, and a station accepts it with `runs` in
-LINK_OPTIONS."""
-
-VERSION_1_5 = (1, 5)
-"""The version with properties: headers and replies. An agent offers it in HELLO, and a station accepts it with
-`properties` in LINK_OPTIONS."""
-
-VERSION_1_6 = (1, 6)
-"""The version with wildcard subscriptions, and so with RETAINED_PAGE and RETAINED_ACK. An agent offers it in HELLO, and
-a station accepts it by accepting a SUB to a wildcard."""
-
-VERSION_1_7 = (1, 7)
-"""The version with a station's `proof` of its state, the fields that recover from a lost station, and lifetimes. It
-adds no frame, and each side skips the fields that it does not know. A station accepts lifetimes in WELCOME."""
-
 HEIR_MARK = 0x48454952
 """The high 32 bits of an incarnation that asks for the subscriptions of the one that it replaces. As part of the
 incarnation, the request reaches whichever station completes the join, also after a restart."""
 
-PROTOCOL_VERSION = VERSION_1_1
-"""The version that every agent and station supports. A station answers another major version with REFUSED."""
+PROTOCOL_VERSION = (1, 7)
+"""(major, minor) of the host link. A station answers a lower version, or another major one, with REFUSED."""
+
+PROBE_VERSION = (1, 1)
+"""The version in the HELLO with epoch 0 by which a bridge checks its group (`mh_agent/probe.py`). A station answers it
+although the version is too low for a session, because a bridge takes a refusal for "undecided" and carries on."""
 
 RUN_MESSAGES_MAX = 64
 """The most messages in one DATA_RUN or TOPIC_RUN."""
@@ -62,7 +39,7 @@ PAGES_AHEAD = 4
 
 EXPIRED: Final = "(expired)"
 """The recipient of the placeholder of a message that expired before it was sent. The placeholder uses up the message's
-sequence number. No host can have this name, so stations of every release refuse it."""
+sequence number. No host can have this name, so stations refuse it."""
 EXPIRED_REFUSAL: Final = f"not sent in time {EXPIRED}"
 
 JOINED_AT = -(1 << 32)
@@ -90,7 +67,7 @@ class Hello:
     """An attach attempt: the agent's first frame on every connection."""
 
     version: tuple[int, int]
-    """The highest (major, minor) version that the agent supports."""
+    """The agent's (major, minor) version."""
     name: str
     """The host's enrolled name."""
     incarnation: int
@@ -291,7 +268,7 @@ class Welcome:
     """The station's acceptance of a HELLO, which opens the session. The agent ignores messages that precede it."""
 
     version: tuple[int, int]
-    """The station's (major, minor) version."""
+    """The station's (major, minor) version. Only the major number counts: release 0.6.0 names 1.2 or 1.3 here."""
     epoch: int
     last_number: int
     """The highest sequence number of this host that the group has stored durably."""
@@ -323,9 +300,12 @@ class Welcome:
     absent_from: int = 0
     """The first number that disappeared, if `absent` lists only the last ones; otherwise 0."""
     lifetimes: bool = False
-    """Whether the station reads `Data.lifetime`."""
+    """Always true. An agent takes a WELCOME without it for that of a station below version 1.7."""
     live_delta: int = 0
-    """The longest deadline of a live message, in microseconds; 0 if it is not stated."""
+    """The longest deadline of a live message, in microseconds."""
+    is_alone: bool = False
+    """Whether the group has no other member. The station then ends the session before one joins and copies its store,
+    so the agent need not sync `ResumeToken.past` before a delivery."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -383,7 +363,7 @@ class Pong:
     """The entries that every station has stored, which no loss of a station can undo. Empty if it has not changed."""
     end: int | None = None
     """The position that covers everything that the station now has for the host; `sent` if it has sent all of that.
-    None if not reported."""
+    A station always sets it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -391,15 +371,6 @@ class Ask:
     """The station's request for SEEN after another station was lost, during the attempt or session `epoch`."""
 
     epoch: int
-
-
-@dataclass(frozen=True, slots=True)
-class Fates:
-    """The answer of a station with store format 4 to SEEN during an open session."""
-
-    epoch: int
-    absent: tuple[int, ...]
-    """The numbers of `Seen.stored` that no remaining station has. These messages are lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -525,7 +496,7 @@ class LiveRefused:
     """The message's `LiveData.tag`."""
 
 
-# ---- host link 1.2 ----
+# ---- flow control ----
 
 
 @dataclass(frozen=True, slots=True)
@@ -537,14 +508,14 @@ class LiveFlow:
 
 @dataclass(frozen=True, slots=True)
 class LinkOptions:
-    """The station's acceptance of version 1.2, sent just before WELCOME."""
+    """The station's window in bytes, sent just before WELCOME."""
 
     window_bytes: int
     """The station waits for an ACK once this many bytes are unacknowledged."""
     runs: bool = False
-    """Whether the station accepts version 1.4."""
+    """Always true. Agents of 0.6.0 send no DATA_RUN or TOPIC_RUN without it."""
     properties: bool = False
-    """Whether the station accepts version 1.5."""
+    """Always true. Agents of 0.6.0 send no headers or replies without it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -567,7 +538,7 @@ class Rejected:
     """The cause of the refusal."""
 
 
-# ---- host link 1.6 ----
+# ---- wildcards ----
 
 
 @dataclass(frozen=True, slots=True)
@@ -622,7 +593,6 @@ DownFrame = (
     | NoSession
     | Left
     | Ask
-    | Fates
     | Move
     | Unsubscribed
     | LiveMsg

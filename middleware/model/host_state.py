@@ -171,7 +171,7 @@ class HostProgress(NamedTuple):
     inherited: tuple[int, ...] = ()
     """In a JOIN entry: (topic, slot, n) of each subscription that the incarnation starts with."""
     lossy: tuple[int, ...] = ()
-    """Extends `HostState.lossy`. Only stations with station link 2.1 can read this field and the later ones."""
+    """Extends `HostState.lossy`."""
     welcomed_at: Vector = ()
     """The entries that the station had delivered when it sent a WELCOME which the incarnation has confirmed."""
     is_guessed: bool = False

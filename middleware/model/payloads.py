@@ -51,8 +51,3 @@ def counted_size(payload: bytes) -> int:
 def body_of(payload: bytes) -> bytes:
     """Return the body alone."""
     return split(payload)[1]
-
-
-def without_properties(payload: bytes) -> bytes:
-    """Return the payload of the body alone."""
-    return join(b"", body_of(payload))

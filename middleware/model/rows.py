@@ -161,7 +161,7 @@ class Row:
     """The length of the payload in bytes."""
     position: int | None = None
     """The index in this station's log, from 1; None while the entry waits for its causal predecessors."""
-    lean: bool = False  # released name
+    lean: bool = False
     """True for a header-only entry: a direct message whose payload is stored only at other stations."""
     steps: Steps | None = None
     """The delta-encoded timestamps of an entry in transit; None in the message table."""

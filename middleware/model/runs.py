@@ -1,4 +1,4 @@
-"""Runs: consecutive messages of one host to the same destination, in one frame of host link 1.4.
+"""Runs: consecutive messages of one host to the same destination, in one frame.
 
 A run means the same as its messages in separate DATA or TOPIC_DATA frames. It saves their encoding, encryption and
 system calls. The agent's driver forms runs from the frames that leave together (`mh_agent/network/pending.py`). A

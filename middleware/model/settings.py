@@ -10,7 +10,7 @@ SECOND = 1_000_000
 DAY = 86_400 * SECOND
 MIB = 1 << 20
 AUTO_COPIES = 0
-"""The value of `Settings.copies` that means two copies in a group of three or more stations, and otherwise one."""
+"""The value of `Settings.copies` that means two copies wherever a peer can hold the second (`custody.pair`)."""
 
 
 def earliest(*deadlines: int | None) -> int | None:
@@ -48,17 +48,12 @@ class Settings:
     """The time without progress before lagging peers are asked for full CLAIMS. It doubles with each poll."""
     poll_timeout_max: int = 2 * SECOND
     """The upper limit of both doubling timeouts."""
-    copies: int = 1
+    copies: int = AUTO_COPIES
     """The number of stations that must store a message before it is acknowledged or delivered, or `AUTO_COPIES`."""
-    failover: bool = False
-    """Whether hosts get a resume token, with which any station admits them while their former station is down."""
     failover_timeout: int = SECOND
     """The wait for the former station, plus four round trips, before a host is admitted on its token alone."""
     isolation_timeout: int = 3 * SECOND
-    """With failover and two copies, the time without a second copy or any peer after which hosts are sent away."""
-    lean_bytes: int = 0  # released name
-    """The payload size from which a direct message goes in full only to the recipient's probable station, and as a
-    header to the others. 0 disables this, and so does `copies` above 1, because a header is not a copy."""
+    """The silence of all peers after which hosts are sent away, or a pair goes on with one copy."""
     pull_retry: int = 100 * MS
     """The wait before a PULL is repeated. It doubles with each attempt."""
     pull_retry_max: int = 5 * SECOND
@@ -71,9 +66,9 @@ class Settings:
     """The most entries in one DATA frame between stations, and so in the answer to one NACK."""
     nack_bytes_max: int = MIB
     """The payload size at which such a frame, or the answer to a PULL, is split."""
-    heartbeat: int = 5 * SECOND
+    heartbeat: int = SECOND
     """The interval between full CLAIMS frames."""
-    down_after: int = 15 * SECOND
+    down_after: int = 3 * SECOND
     """The silence after which a peer counts as down."""
     topics_max: int = 1_000
     """The most subscriptions of one host."""
@@ -85,8 +80,6 @@ class Settings:
     """The age at which a log entry that is still needed moves from memory to the backlog on disk."""
     spool_behind_rows: int = 10_000
     """Younger entries move too if this many, plus twice `collect_rows`, follow them."""
-    spool_behind_time: int = 30 * SECOND  # released name
-    """Unused."""
     spool_bytes_max: int = 256 * MIB
     """The size of one host's backlog beyond which it is discarded, even if the host is attached; 0 for no limit."""
     sender_rate: int = 0
@@ -115,10 +108,6 @@ class Settings:
     """The wait before a handoff request is repeated. It doubles with each attempt."""
     handoff_retry_max: int = 5 * SECOND
     """The upper limit of that wait."""
-    custody_retry: int = SECOND  # released name
-    """Unused."""
-    custody_retry_max: int = 60 * SECOND  # released name
-    """Unused."""
     spool_part_bytes: int = MIB
     """The payload size at which a spool is split into parts for transfer."""
     spool_parts_per_answer: int = 8

@@ -66,10 +66,8 @@ class LiveCast:
     body: bytes
 
 
-LINK_VERSION = (2, 4)
-"""Version of the station link. Peers must agree on the major number; the minor number announces optional features."""
-END_MARKS_VERSION = (2, 3)
-"""The first version whose configuration packets have a `LanProgress`."""
+LINK_VERSION = (3, 0)
+"""Version of the station link. Stations link only if their major numbers agree, and are upgraded all together."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -92,7 +90,7 @@ class Link:
     boot: int
     """64 random bits that identify the sender's process."""
     starts: int
-    """The number of times that the sender has started."""
+    """The number of times that the sender has started; 0 if it only asks whether the versions match."""
     highest_own: int
     """The highest number in the sender's own stream."""
     highest_yours: int
@@ -219,6 +217,10 @@ class Claims:
     settled: tuple[tuple[int, int], ...] = ()
     """(slot, n) pairs: every station has delivered that stream up to n, yet one has asked for such an entry. Either
     that NACK was delayed, or its sender has less than n and has therefore rolled back."""
+    can_store: bool = True
+    """False while the sender discards the entries of its peers, because its disk is full."""
+    is_uncopied: bool = False
+    """True while the sender is in its own `View.uncopied`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -445,36 +447,10 @@ class Snapshot:
     """The sponsor's view of the group."""
 
 
-# ---- PUB/SUB (`peer_link.publication`) ----
-
-
-@dataclass(slots=True, frozen=True)
-class Publish:
-    """Publisher to a peer: an offer to subscribe, repeated until the peer confirms reception."""
-
-    token: int
-    """64 random bits that identify the PUB socket."""
-    port: int
-    """The PUB socket's port on the sender's machine."""
-    audiences: tuple[int, ...]
-    """The numbers of the audiences that include the receiver, ascending."""
-
-
-@dataclass(slots=True, frozen=True)
-class Hearing:
-    """Subscriber to the publisher: a confirmation of reception, sent periodically and whenever it changes."""
-
-    token: int
-    """The token of the offer."""
-    audiences: tuple[int, ...]
-    """The numbers of all audiences on which frames are arriving, ascending."""
-
-
-PublishFrame = Publish | Hearing
 GroupFrame = Adopt | AdoptPart | Adopted | Reserve | Reserved | SnapshotReq | Snapshot
 BodyFrame = Pull | Body | Keep | Kept
 
 CustodyFrame = HandoffReq | State | SpoolPart | HandoffNack
 LinkFrame = Link | WentBack | NoLink | Refusal
 PeerFrame = DataBatch | Claims | Nack | BodyFrame | CustodyFrame | GroupFrame | LanFrame | LiveCast
-StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | PublishFrame | Fragment | Mark | MarkEcho
+StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | Fragment | Mark | MarkEcho

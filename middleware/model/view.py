@@ -1,6 +1,7 @@
 """A station's view of the group: its members, the removed stations, and where their streams end.
 
-The view is durable and only grows. A removed station passes through these stages (docs/internals/membership.md):
+The view is durable, and its members and removals only grow. A removed station passes through these stages
+(docs/internals/membership.md):
 
 - *closed*: nothing more is accepted from it;
 - *final*: the remaining stations agree on the *cut*, the last entry of its stream that they keep;
@@ -82,6 +83,10 @@ class View:
     lossy: tuple[int, ...] = ()
     """The lost stations that may have had the only copy of an acknowledged entry, ascending. No station knows whom such
     entries were meant for, so every host is notified of a gap."""
+    uncopied: frozenset[int] = frozenset()
+    """The members, possibly including this one, that may have delivered an entry which has no second copy yet."""
+    joining: frozenset[int] = frozenset()
+    """The members that have not been seen to serve hosts since they were added."""
 
     @property
     def living(self) -> tuple[int, ...]:

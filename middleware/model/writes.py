@@ -9,8 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from roamcast.middleware.model.backlog import Backlog, Duplicate, MemoryBacklog, PutBacklog, TrimBacklog
-from roamcast.middleware.model.backlog import PutBody as PutBody  # released name
+from roamcast.middleware.model.backlog import Backlog, Duplicate, MemoryBacklog, PutBacklog, PutBody, TrimBacklog
 from roamcast.middleware.model.config_records import LanImage, LanWrite
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, InvitationImage, InvitationWrite, PutInvitation

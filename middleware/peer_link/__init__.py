@@ -1,1 +1,1 @@
-"""Links between stations: handshake, liveness, clock comparison and PUB/SUB."""
+"""Links between stations: handshake, liveness and clock comparison."""

@@ -22,11 +22,13 @@ that has passed this check is exempt from it, because a store cannot roll back w
 
 After a start, the station assigns no numbers until all peers have answered, or until one has and `SETTLE` has given the
 others time to object. If its store may lack commits, the driver waits until no member is `awaited`.
+
+Stations with different major versions refuse each other. A peer of an older release may serve hosts under rules that
+this station would break, so it is listed as `older` until its connection closes or its refusals cease.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -96,8 +98,6 @@ class LinkPeer:
     """The time of the first unanswered `Link` on this connection."""
     first_round_trip: int = 0
     """The time that the peer took to answer the first `Link` on this connection."""
-    version: tuple[int, int] = (0, 0)
-    """The peer's `LINK_VERSION`; (0, 0) before its first `Link`."""
     refusal: str = ""
     """The code and text of the last refusal by either side; empty once the peer has answered."""
     unanswered: int = 0
@@ -163,6 +163,8 @@ SETTLE = SECOND
 """The time after the first `Link` during which peers can report a rollback before numbers are assigned."""
 CHANNELS_MAX = 2
 """The channels bound to one slot: the current one, and the previous one, which may still hold frames."""
+OLDER_FOR = RETRY_MAX + PROBE
+"""The time for which a peer counts as running an older release. Both sides repeat a refused `Link` before it ends."""
 SKEW_MAX = 300 * SECOND
 """The clock difference above which the operator is warned."""
 
@@ -172,11 +174,14 @@ REMEDY = (
     "and start again. If the newer directory is lost or is refused too, replace this station: mss-station recover DIR"
 )
 UPGRADE_REMEDY = (
-    "stations link only if the major versions match. Upgrade all stations of the group and restart them, in any order. "
-    "These two link as soon as both are upgraded, and no message is lost"
+    "stations link only if the major versions match. Stop all stations of the group, upgrade them, and start them "
+    "again. Agents queue their messages meanwhile, and none is lost"
 )
-VERSION_1_REFUSAL = re.compile(r"yours \d+\.\d+, mine (\d+)\.(\d+)")
-"""The text with which a station of link version 1 refuses another version. It names no remedy."""
+
+
+def is_from_older_release(answer: StationFrame, own_id: str) -> bool:
+    """Return whether the answer to a `Link` shows an older release. A version's refusal names the older side first."""
+    return isinstance(answer, Refusal) and answer.code == "version" and not answer.text.startswith(f"{own_id!r} uses ")
 
 
 class Links:
@@ -215,6 +220,8 @@ class Links:
         self._nolink_at: dict[Channel, int] = {}
         self._first_sent_at: int | None = None
         self._effects: list[LinkEffect] = []
+        self.older: dict[str, int] = {}
+        """By id, the peers that run an older release, and the time at which that knowledge expires."""
         self.set_members(members, seen)
 
     def set_members(self, members: Sequence[Member], seen: Mapping[int, Seen]) -> None:
@@ -222,6 +229,7 @@ class Links:
         wanted = {member.slot: member for member in sorted(members, key=lambda member: member.slot)}
         ensure(self._me.slot not in wanted, "a station is not its own peer")
         for slot in [slot for slot in self._peers if self._peers[slot].member != wanted.get(slot)]:
+            self.older.pop(self._peers[slot].member.id, None)
             for channel in self._peers.pop(slot).channels:
                 self._slots.pop(channel, None)
         for slot, member in wanted.items():
@@ -242,10 +250,6 @@ class Links:
         """Return whether a frame from the peer has arrived after `time`, on either connection."""
         received_at = self._peers[slot].received_at
         return received_at is not None and received_at > time
-
-    def version_of(self, slot: int) -> tuple[int, int]:
-        """Return the `LINK_VERSION` of a linked peer."""
-        return self._peers[slot].version
 
     def may_number(self, now: int) -> bool:
         """Return whether the rollback check allows this station to number new log entries and station mail."""
@@ -298,6 +302,8 @@ class Links:
 
     def run_timers(self, now: int, wall: int) -> list[LinkEffect]:
         """Send the `Link` frames that are due."""
+        if self.older:
+            self.older = {id: until for id, until in self.older.items() if until > now}
         for slot, peer in self._peers.items():
             if peer.take_due_link(now):
                 self._send_link(slot, peer, now, wall)
@@ -311,13 +317,13 @@ class Links:
         """Record that the DEALER to `slot` has lost its connection."""
         self._peers[slot].end()
 
+    def closed_by_peer(self, slot: int) -> None:
+        """Record that an established connection to `slot` has ended, as it does when that peer stops."""
+        self.older.pop(self._peers[slot].member.id, None)
+
     def unsent(self, slot: int, now: int) -> None:
         """Schedule a retry, because the DEALER to `slot` has no connection or a full queue."""
         self._peers[slot].unsent(now)
-
-    def frame_received(self, slot: int, now: int) -> None:
-        """Record the arrival of a frame that `slot` has published."""
-        self._peers[slot].received_at = now
 
     def received(self, channel: Channel, now: int, wall: int) -> list[LinkEffect]:
         """Record a frame on a bound channel, and send an unsolicited answer if the peer's probe is overdue.
@@ -347,10 +353,14 @@ class Links:
                 channel, frame, Refusal("slot", f"the key of this connection does not belong to slot {frame.slot}")
             )
             return self._take_effects()
+        self._note_release(peer, frame.version[0] < LINK_VERSION[0], now)
         refusal = self._mismatch(peer.member, frame)
         if refusal is not None:
             peer.refusal = f"{refusal.code}: {refusal.text}"
             self._refuse(channel, frame, refusal)
+            return self._take_effects()
+        if not frame.starts:  # the peer has not opened its store, and asks only whether the versions match
+            self._effects.append(Answer(channel, NoLink()))
             return self._take_effects()
         if self._stop_if_rolled_back(peer, frame):
             return self._take_effects()
@@ -368,13 +378,12 @@ class Links:
         peer = self._peers[slot]
         match frame:
             case Link():
+                self._note_release(peer, frame.version[0] < LINK_VERSION[0], now)
                 self._on_answer(peer, frame, now, wall)
             case NoLink():
                 self._relink(peer, now)
-            case Refusal("version", text) if found := VERSION_1_REFUSAL.fullmatch(text):
-                explained = self._explain_versions(peer.member, (int(found[1]), int(found[2])))
-                self._on_refusal(peer, "version", explained, now)
             case Refusal(code, text):
+                self._note_release(peer, is_from_older_release(frame, self._me.id), now)
                 self._on_refusal(peer, code, text, now)
             case WentBack():
                 self._on_went_back(peer, frame, now)
@@ -383,6 +392,12 @@ class Links:
         return self._take_effects()
 
     # ---- handshake rules ----
+
+    def _note_release(self, peer: LinkPeer, is_older: bool, now: int) -> None:
+        if is_older:
+            self.older[peer.member.id] = now + OLDER_FOR
+        else:
+            self.older.pop(peer.member.id, None)
 
     def _reply(self, channel: Channel, peer: LinkPeer, now: int, wall: int) -> None:
         peer.replied_at = now
@@ -414,7 +429,6 @@ class Links:
             peer.due = min(peer.due, now + NOLINK_INTERVAL)
             peer.retry = RETRY_MIN
         peer.received_at = now
-        peer.version = frame.version
         was_within_limit = abs(peer.skew) <= SKEW_MAX
         peer.skew = frame.wall - wall
         if was_within_limit and abs(peer.skew) > SKEW_MAX:
@@ -442,7 +456,10 @@ class Links:
         return None
 
     def _explain_versions(self, member: Member, version: tuple[int, int]) -> str:
-        """Return the cause and remedy of a version refusal, in words that are true at both stations."""
+        """Return the cause and remedy of a version refusal, in words that are true at both stations.
+
+        `is_from_older_release` relies on how the text begins.
+        """
         (old, old_id), (new, new_id) = sorted([(version, member.id), (LINK_VERSION, self._me.id)])
         return f"{old_id!r} uses station link {_dotted(old)} and {new_id!r} uses {_dotted(new)}; {UPGRADE_REMEDY}"
 

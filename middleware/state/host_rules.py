@@ -179,6 +179,17 @@ def after_progress(
     return _apply_covered_changes(state, covers)
 
 
+def after_loss(state: HostState, update: HostProgress) -> HostState:
+    """Return the state after an update that lists sequence numbers as lost."""
+    # Suppose that a host gives up an attempt here, and returns to a station that is then lost. This station publishes
+    # the lost numbers for the old attempt, and the rest for the next one. Only that one's WELCOME reaches the host.
+    incarnation, known_first, known_last = state.lost
+    first, last = update.lost
+    if incarnation == update.incarnation and first <= known_last + 1 and known_first <= last + 1:
+        first, last = min(first, known_first), max(last, known_last)
+    return replace(state, lost=(update.incarnation, first, last))
+
+
 def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers: Covers) -> HostState:
     is_first = state.stage is Stage.PROVISIONAL and bool(update.migrated)
     if is_first:

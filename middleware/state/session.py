@@ -9,7 +9,6 @@ from dataclasses import dataclass
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
-from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.rows import HostId, MessageId, Vector
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.sent_entries import SentEntries
@@ -76,8 +75,6 @@ class HostSession:
     channel: Channel
     host_id: HostId
     epoch: int
-    features: LinkFeatures
-    """The extensions of the host link that the agent has offered."""
     stations: tuple[tuple[str, int, str, bytes], ...]
     """The stations that WELCOME has listed."""
     ping_us: int

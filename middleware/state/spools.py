@@ -1,7 +1,8 @@
 """Spools: the messages that a host without a resume token must receive first, in this order and under these ids.
 
 A spool holds the messages that were in flight when the host moved or its station retired, or a backlog that was
-migrated from store format 4. All other pending messages come from the log and the backlog.
+migrated from store format 4. All other pending messages come from the log and the backlog. Spools serve the stored
+hosts that have never been granted a token, until their token is valid.
 
 A spool is a list of references to *items*, the encoded payloads. Each item is stored once and is reference-counted
 across all spools and retained messages.

@@ -56,7 +56,6 @@ from roamcast.middleware.model.writes import (
     Write,
 )
 from roamcast.middleware.state.duplicates import Duplicates
-from roamcast.middleware.state.locations import HostLocations, Placement
 from roamcast.middleware.state.queues import Queues
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.registry import Registry
@@ -91,7 +90,6 @@ class StationState:
         encode_item: The encoder of a message into the payload that hosts receive.
         on_own_row: Called with each log entry that this station originates.
         layout: The initial cluster layout.
-        placement: A policy that replaces the default placement of the bodies of large direct messages.
     """
 
     def __init__(
@@ -103,7 +101,6 @@ class StationState:
         encode_item: Callable[[Item], bytes],
         on_own_row: Callable[[Row], None],
         layout: Layout,
-        placement: Placement | None = None,
     ) -> None:
         self.own = own
         self.settings = settings
@@ -118,7 +115,7 @@ class StationState:
         self.clock_jumped_at = 0
         """The monotonic time of the last wall clock jump of more than 5 minutes, or of the first tick."""
         self.thawed_at: int | None = None
-        """The monotonic time at which the process last continued after a freeze. It is detected with failover only."""
+        """The monotonic time at which the process last continued after a freeze. A lone station detects none."""
         self.out: list[Effect] = []
         """The effects of the current tick, in order."""
         self.hlc = image.hlc if image.hlc < HLC_LIMIT else 0
@@ -165,8 +162,6 @@ class StationState:
         """(id, slot, endpoint, key) of the stations that serve hosts, for WELCOME and MOVE."""
         self.replacements: Mapping[int, int] = {}
         """By the slot of a lost station, the newest station that hosts reach with the same key."""
-        self.outdated: frozenset[int] = frozenset()
-        """The slots of the stations that still run a release with station link 2.0."""
         self.held: dict[RecordKey, tuple[int, Record]] = {}
         """(retiring station, record) for each record that becomes this station's when that retirement is final."""
         self.stored_as_held: set[RecordKey] = set()
@@ -186,17 +181,13 @@ class StationState:
         self.duplicates = Duplicates(usable.duplicates.values())
         self.registry = Registry(own, usable, self.table)
         self.retained = RetainedMessages(self.table, self.spools, usable)
-        self.locations = HostLocations(own, self.table, self.records_of, self.registry, placement)
-        self.fifo = FifoEntity(own, self.view, settings, self.table, layout, self._body_to)
+        self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
         self.expired_spans: dict[tuple[int, bool, bool], tuple[object, int, int]] = {}
         """A cache of `Absence`, by host and kind of search: (stream, after, upto). The stream's messages between these
         log positions have expired."""
         self.lost_bodies: set[MessageId] = set()
         """The direct messages in the log whose body no remaining station has. Streams skip them."""
         self.causal = CausalDelivery(own, self.view, self.table)
-
-    def _body_to(self, row: Row) -> frozenset[int] | None:
-        return self.locations.targets(row, self.settings, self.view)
 
     # ---- effects ----
 
@@ -249,11 +240,6 @@ class StationState:
         self.table.widen(max(view.members) + 1)
         self.fifo.follow(view)
         return self.causal.follow(view)
-
-    @property
-    def is_upgraded(self) -> bool:
-        """Whether every remaining station has station link 2.1, so that the rules which need all of them apply."""
-        return self.outdated.isdisjoint(self.view.living)
 
     # ---- records ----
 
@@ -444,7 +430,7 @@ class StationState:
         wins, because each rekey counts as a generation, and so does one that has joined after the other was delivered.
         """
         entry = self.hosts.get(host)
-        rekeys = min(self.rekeys.get(host, 0), REKEYS_RANKED) if self.is_upgraded else 0
+        rekeys = min(self.rekeys.get(host, 0), REKEYS_RANKED)
         return max(order + rekeys * HLC_LIMIT, 0 if entry is None else entry.join_order + 1)
 
     def can_order_joins(self, host: int) -> bool:

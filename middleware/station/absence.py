@@ -191,14 +191,14 @@ class Absences:
     def is_responsible(self, host: int, now: int) -> bool:
         """Return whether it is this station's task to report the host's absence.
 
-        That is the task of the station of the host's last session. If that station is lost, or down with failover on,
-        the host can collect its messages elsewhere, and the task passes to the reachable station with the lowest slot.
+        That is the task of the station of the host's last session. If that station is lost or down, the host can
+        collect its messages elsewhere, and the task passes to the reachable station with the lowest slot.
         """
         station = self._station
         home = station.view.successor_of(station.registry.state(host).home)
         if home == station.own or self._own_record(host) is not None:
             return True
-        if home and (not station.settings.failover or station.fifo.is_live(home, now)):
+        if home and station.fifo.is_live(home, now):
             return False
         return not any(peer < station.own and station.fifo.is_live(peer, now) for peer in station.fifo.peers)
 

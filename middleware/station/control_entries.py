@@ -17,6 +17,7 @@ from roamcast.middleware.model.rows import HostId, Kind, Row, enrolling_slot
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
 from roamcast.middleware.state import contenders
 from roamcast.middleware.state.host_rules import (
+    after_loss,
     after_new_incarnation,
     after_progress,
     after_second_binding,
@@ -148,7 +149,7 @@ class ControlEntries:
             if update.lossy:
                 state = replace(state, lossy=tuple(sorted({*state.lossy, *update.lossy})))
             if update.lost:
-                state = replace(state, lost=(update.incarnation, update.lost[0], update.lost[1]))
+                state = after_loss(state, update)
             writes.append(station.registry.put(state))
             consequences.append(partial(self._apply_to_records, update, before, state))
         station.persist(*writes)

@@ -57,7 +57,6 @@ from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Wr
 from roamcast.middleware.peer_link.effects import StreamCounters
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.host_rules import without_subscriptions
-from roamcast.middleware.state.locations import Placement
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
@@ -89,8 +88,6 @@ class StationCore:
         image: The contents of the store. The core takes ownership of it.
         encode_item: The encoder of a message into the payload that hosts receive.
         layout: The initial cluster layout.
-        placement: The policy that picks the station for the body of a large direct message. By default this is the
-            addressee's probable station.
     """
 
     def __init__(
@@ -102,9 +99,8 @@ class StationCore:
         image: DurableState,
         encode_item: Callable[[Item], bytes],
         layout: Layout = FLAT,
-        placement: Placement | None = None,
     ) -> None:
-        station = StationState(slot, founders, settings, image, encode_item, self._on_own_row, layout, placement)
+        station = StationState(slot, founders, settings, image, encode_item, self._on_own_row, layout)
         self.station = station
         self.backpressure = Backpressure(station)
         self.quotas = Quotas(station)
@@ -139,7 +135,7 @@ class StationCore:
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
-        caches = (self.expiry, self.presence, self.quotas, self.sessions.evidence, station.locations)
+        caches = (self.expiry, self.presence, self.quotas, self.sessions.evidence)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
@@ -241,6 +237,9 @@ class StationCore:
         station = self.station
         if self.joining_station is None:
             self._advance_group()
+            if station.fifo.peers:
+                self.group.review_copies()
+            self.failover.pair.update()
             self._delivery.run_and_admit()
             self.watermark.announce()
             if batches := station.fifo.pump(station.now):
@@ -403,7 +402,7 @@ class StationCore:
         record = Record(HostId(number, 0), 0, StreamState(base), away_since=station.wall, away_from=station.now)
         station.add(record)
         log_enrolled(station, record)
-        first = HostProgress(number, 0, base, lossy=station.view.lossy if station.is_upgraded else ())
+        first = HostProgress(number, 0, base, lossy=station.view.lossy)
         station.write_row(Kind.ENROL, number, 0, PutRecord(record.image()), body=pack_progress([first]))
         self._delivery.run_own()
 
@@ -426,6 +425,8 @@ class StationCore:
         if (emptied := without_subscriptions(state)) != state:
             station.persist(station.registry.put(emptied))
         self.erase_retained(PRESENCE | number)
+        if station.retained.get(PRESENCE | number) is not None:
+            self.presence.erased(number)
 
     def forget(self, numbers: Collection[int]) -> None:
         """Delete all state of revoked hosts. A `begin_barrier` after their revocation everywhere must have passed."""
@@ -510,8 +511,6 @@ class StationCore:
 
     def configure(self, settings: Settings) -> None:
         """Replace the settings."""
-        if settings.failover and not self.station.settings.failover:
-            self.station.next_tick.append(self.failover.enabled)
         self.station.settings = self.station.fifo.settings = settings
         self.quotas.configure()
         self.live.configure()
@@ -531,10 +530,6 @@ class StationCore:
     def set_secret(self, secret: bytes) -> None:
         """Set the secret behind the proofs that hosts get. Every copy of this station's directory must have it."""
         self.sessions.evidence.set_secret(secret)
-
-    def set_outdated(self, slots: Collection[int]) -> None:
-        """Set the stations that have not been upgraded to station link 2.1."""
-        self.station.outdated = frozenset(slots)
 
     def peer_clock(self, slot: int, ahead: int) -> None:
         """Record a measurement: the clock of station `slot` is `ahead` microseconds ahead of the local one."""
@@ -560,6 +555,7 @@ class StationCore:
 
     def add_station(self, slot: int) -> None:
         """Make the joining station in `slot` a member, which may then fetch this station's snapshot."""
+        self.sessions.expect_member()
         self.group.add(slot)
 
     def retire(self, heir: int) -> None:
@@ -615,7 +611,7 @@ class StationCore:
         self.retention.want()
 
     def stop(self) -> None:
-        """Prepare a planned stop: with failover, send all hosts to other stations. See `has_flushed`."""
+        """Prepare a planned stop: send all hosts to other stations. See `has_flushed`."""
         if self.joining_station is None:
             self.failover.stop()
 
@@ -649,6 +645,14 @@ class StationCore:
         """Make hosts wait, with `reason` as the explanation. None accepts their messages unless the log is full."""
         self._closed_by_driver = reason
         self._check_uplinks()
+
+    def set_can_store(self, can_store: bool) -> None:
+        """Set whether the driver passes on the entries of peers. It discards them while the disk is full."""
+        self.station.fifo.set_can_store(can_store)
+
+    def commit_has_failed(self) -> None:
+        """Note that this core replaces one whose commit has failed, so that the next may fail too."""
+        self.station.fifo.doubt_storing()
 
     def _check_uplinks(self) -> None:
         reason = self._closed_by_driver
@@ -875,8 +879,18 @@ class StationCore:
 
     @property
     def copies(self) -> int:
-        """The number of stations that must store a message before it is acknowledged."""
+        """The number of stations that must store a message before it is acknowledged, at present."""
         return self.station.fifo.copies
+
+    @property
+    def is_pair(self) -> bool:
+        """Whether this station belongs to a pair, which goes on with one copy while the peer is down."""
+        return self.station.fifo.is_pair
+
+    @property
+    def has_one_copy(self) -> bool:
+        """Whether this station of a pair confirms messages without a second copy, or its peer still lacks some."""
+        return self.failover.pair.has_one_copy
 
     @property
     def is_isolated(self) -> bool:
@@ -953,30 +967,3 @@ class StationCore:
             retention=self.retention,
             live=self.live,
         )
-
-    # ---- attribute names of earlier releases ----
-
-    @property
-    def ledger(self) -> StationState:  # released name
-        """Alias of `station`."""
-        return self.station
-
-    @property
-    def asking(self) -> Admission:  # released name
-        """Alias of `admission`."""
-        return self.admission
-
-    @property
-    def gate(self) -> Backpressure:  # released name
-        """Alias of `backpressure`."""
-        return self.backpressure
-
-    @property
-    def heir(self) -> Drain:  # released name
-        """Alias of `drain`."""
-        return self.drain
-
-    @property
-    def newcomer(self) -> JoiningStation | None:  # released name
-        """Alias of `joining_station`."""
-        return self.joining_station

@@ -60,9 +60,10 @@ class CoreStatus:
             "spool_items": len(station.spools),
             "backlog": {"entries": station.queues.entries, "bytes": station.queues.bytes},
             "failover": {
-                "enabled": station.settings.failover,
+                "enabled": True,
                 "copies": fifo.copies,
                 "isolated": failover.is_isolated,
+                "one_copy": failover.pair.has_one_copy,
                 "duplicates": len(station.duplicates),
             },
             "lean_rows": table.header_only_total,
@@ -125,8 +126,6 @@ def _record(station: StationState, places: Places, record: Record) -> dict[str, 
         "attached": record.channel is not None,
         "token": record.tokens,
         "confirmed": record.confirmed,
-        "link": False,  # released name
-        "ready": True,  # released name
         "former": record.former or None,
         "moved_to": record.moved_to,
         "join": bool(record.join),

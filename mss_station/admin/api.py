@@ -129,6 +129,5 @@ class Admin:
         """
         if (details := ask_status(self.path, summary=summary, host=host)) is None:
             return Status(running=False, reason="the station is stopped")
-        # A station that has not been restarted since an upgrade has no section `health`.
-        health = details.get("health") or {"ready": details["uplinks"] == "open", "text": details["uplinks"]}
+        health = details["health"]
         return Status(True, health["ready"], None if health["ready"] else health["text"], details)

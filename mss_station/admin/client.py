@@ -169,7 +169,7 @@ def await_catch_up(path: Path) -> None:
             if next(pauses, False):
                 continue
             raise
-        except Error:  # it is stopped, stuck or of an older release, so its store is the only evidence
+        except Error:  # it is stopped or stuck, so its store is the only evidence
             pass
         return
 

@@ -13,7 +13,6 @@ from roamcast.mss_station.admin.groups import drop_requests, unknown_names
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import SETTINGS, host_lists
-from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import (
     GROUPS,
     TOPICS,
@@ -32,8 +31,8 @@ from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.system.markers import quoted
 
 ONE_COPY = (
-    "with failover on and settings/copies 1, a host may have to wait for a station that is down, and losing that "
-    "station can lose acknowledged messages"
+    "with settings/copies 1, a host may have to wait for a station that is down, and losing that station can lose "
+    "acknowledged messages"
 )
 
 
@@ -97,9 +96,8 @@ class Config:
             config_text.read_value(key, text, None)
         change = self._change({"command": "config set", "key": key, "text": text}, keep)
         warnings = [config_text.value_warning(key, text)]
-        if key in (schema.setting_key("copies"), schema.FAILOVER_KEY):
-            settings = read_part(self._path, [schema.SETTINGS]).settings()
-            warnings.append(ONE_COPY if settings.failover and settings.copies == 1 else None)
+        if key == schema.setting_key("copies") and change.writes[0].entry.value == 1:
+            warnings.append(ONE_COPY)
         unknown = unknown_names(self._path, _listed_names(change.writes[0].entry))
         return replace(
             change, unknown={key: unknown} if unknown else {}, warnings=(*filter(None, warnings), *change.warnings)

@@ -93,7 +93,7 @@ def new_group_warnings(answers: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
     warnings: list[str] = []
     created: dict[str, list[str]] = {}
     for answer in answers:
-        for name, similar in answer.get("new_groups", {}).items():  # absent if the station runs an earlier release
+        for name, similar in answer["new_groups"].items():
             spellings = created.setdefault(name.lower(), [])
             if name not in spellings:
                 warnings += case_warnings("group", name, dict.fromkeys([*similar, *spellings]))

@@ -321,14 +321,12 @@ class Hosts:
             skip_unknown: Leave out the names that the group does not have. By default they are errors.
 
         Returns:
-            A result whose `single_copy` and `warnings` tell if no other station has the erasure yet. The warnings also
-            name the stations whose release cannot erase.
+            A result whose `single_copy` and `warnings` tell if no other station has the erasure yet.
 
         Raises:
             NotFound: One of the hosts does not exist. Nothing has changed. For a list, this is `UnknownHosts`.
         """
-        removal = self._end(names, "hosts erase", "erased", skip_unknown)
-        return replace(removal, warnings=removal.warnings + self._erasure_warnings())
+        return self._end(names, "hosts erase", "erased", skip_unknown)
 
     def erase_absent(
         self, absent: timedelta, *, dry_run: bool = False, on_erased: Callable[[str], None] | None = None
@@ -364,14 +362,7 @@ class Hosts:
                     names.append(name)
                     if on_erased is not None:
                         on_erased(name)
-        warnings = station.warnings + self._erasure_warnings()
-        return ErasedHosts(tuple(names), tuple(found["elsewhere"]), warnings, station.single_copy)
-
-    def _erasure_warnings(self) -> tuple[str, ...]:
-        return tuple(
-            f"station {id} runs an older release: it only revokes, and deletes the rest when it is upgraded"
-            for id in read_part(self._path, [schema.STATIONS]).stations_below(2)
-        )
+        return ErasedHosts(tuple(names), tuple(found["elsewhere"]), station.warnings, station.single_copy)
 
     def _end(self, names: str | Iterable[str | NewHost], command: str, outcome: str, skip_unknown: bool) -> Removal:
         listed = [names] if isinstance(names, str) else names

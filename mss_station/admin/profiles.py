@@ -71,7 +71,7 @@ def apply_profile(path: Path, profile: Profile, *, dry_run: bool = False) -> App
     Existing topics keep their receivers, because ending a subscription discards the messages that wait for it.
 
     Raises:
-        SchemaError: A station is too old, or another setting contradicts the profile. Nothing has changed.
+        SchemaError: Another setting contradicts the profile. Nothing has changed.
         NotNow: The group has topics, and a station is down. No setting has changed.
     """
     backend_keys = [group_key(BACKEND), member_key(BACKEND, ""), *host_keys([BACKEND])]

@@ -24,9 +24,9 @@ KEY_OPTION: Final = "--public-key"
 JSON_HELP: Final = "Print the result as JSON."
 
 
-def add_group(commands: Commands, name: str, summary: str, aliases: Sequence[str] = (), **options: Any) -> Commands:
+def add_group(commands: Commands, name: str, summary: str, **options: Any) -> Commands:
     """Add a command that only groups subcommands, and return the object to add them to."""
-    group = commands.add_parser(name, aliases=aliases, help=summary, description=summary)
+    group = commands.add_parser(name, help=summary, description=summary)
     return group.add_subparsers(title="commands", metavar="COMMAND", required=True, **options)
 
 

@@ -7,6 +7,7 @@ import json
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.overview import SUMMARIES
+from roamcast.mss_station.runtime.upgrade import check_may_migrate
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.mss_station.system.datadir import DirectoryLock
 from roamcast.mss_station.system.files import read_station
@@ -30,7 +31,9 @@ def compact(options: argparse.Namespace) -> str:
     """Rebuild the store."""
     check_station_directory(options.dir)
     with DirectoryLock(options.dir):
-        own = read_station(options.dir).info
+        config = read_station(options.dir)
+        check_may_migrate(options.dir, config)
+        own = config.info
         with Store.open(options.dir, StationIdentity(own.id, own.slot, own.generation)) as store:
             before = store.log_bytes() + store.wal_bytes()
             store.compact()

@@ -23,7 +23,7 @@ from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.profiles import BACKEND, PROFILES
-from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS
+from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS, is_void
 from roamcast.mss_station.config.topic_schema import some_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.system.control import Json, NotRunning
@@ -159,19 +159,25 @@ def add_parsers(commands: Commands) -> None:
 
 
 def get(options: argparse.Namespace) -> str:
-    """Return the value of one entry, or the default of a setting that has no entry."""
+    """Return the value of one entry, or the default of a setting that has no entry in force."""
     admin, key = Admin(options.dir), options.key
     try:
         entry = admin.config.get(key)
     except NotFound:
         if (setting := _setting_of(admin, key)) is None:
             raise
-        default = {"key": key, "value": setting.default, "default": True}
-        return json.dumps(default) if options.json else f"{setting.default_text} (default)"
+        return _format_default(options, setting)
+    if (setting := _setting_of(admin, key)) is not None and is_void(setting.name, entry.value):
+        return _format_default(options, setting)
     if options.json:
         return json.dumps(_entry_json(entry), indent=1)
     overridden = [write.entry for write in reversed(admin.config.history(key)) if write.lost_to == entry.version]
     return "\n".join([entry.text, *map(describe_overridden, overridden)])
+
+
+def _format_default(options: argparse.Namespace, setting: Setting) -> str:
+    default = {"key": options.key, "value": setting.default, "default": True}
+    return json.dumps(default) if options.json else f"{setting.default_text} (default)"
 
 
 def list_entries(options: argparse.Namespace) -> str:

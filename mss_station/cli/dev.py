@@ -85,7 +85,6 @@ def add_parsers(commands: Commands) -> None:
     )
     parser.add_argument(
         "--topic",
-        "--t",  # released scripts may use this abbreviation, which --take-over would make ambiguous
         nargs="+",
         action="extend",
         default=[],

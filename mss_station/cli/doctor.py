@@ -15,6 +15,7 @@ from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.changes import warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, Result, counted
 from roamcast.mss_station.cli.overview import HELP_WIDTH, SUMMARIES
+from roamcast.mss_station.config.settings import FAILOVER
 from roamcast.mss_station.doctor.availability import check_availability
 from roamcast.mss_station.doctor.containment import check_containment
 from roamcast.mss_station.doctor.credentials import check_certificate, check_tokens
@@ -32,7 +33,7 @@ def add_parsers(commands: Commands) -> None:
         "doctor",
         doctor,
         SUMMARIES["doctor"],
-        "The command checks permissions, quotas, failover, copies, relays, open files and memory, and prints "
+        "The command checks permissions, quotas, stations, copies, relays, open files and memory, and prints "
         "each finding with the commands that fix it. It changes nothing. The exit code is 1 if there is a finding "
         "that is not accepted, and 3 if the station or the database does not answer. Advice does not change it.",
         example="/var/lib/s1 --token-file /etc/roamcast/tokens --accept open-topic:news",
@@ -65,7 +66,7 @@ def add_parsers(commands: Commands) -> None:
 
 def _accepted_names(text: str) -> list[str]:
     names = [name.strip() for name in text.split(",")]
-    if any(name.partition(":")[0] not in tuple(Check) for name in names):
+    if any(name.partition(":")[0] not in (*Check, FAILOVER) for name in names):  # scripts may accept that setting
         raise argparse.ArgumentTypeError(f"{text!r} names no check; the checks are {', '.join(Check)}")
     return names
 
@@ -95,7 +96,7 @@ def _examine(options: argparse.Namespace) -> tuple[list[Finding], dict[str, str]
     tokens = [] if options.token_file is None else read_tokens(options.token_file)
     on_resources, left_out = check_resources(group)
     findings = [*check_containment(group, tokens), *check_availability(group), *on_resources]
-    unchecked = {str(check): "start the station with this release" for check in left_out}
+    unchecked = {str(check): "start the station" for check in left_out}
     if options.token_file is None:
         unchecked["tokens"] = "pass --token-file FILE"
     else:

@@ -39,39 +39,22 @@ STDIN: Final = "-"
 
 
 def add_parsers(commands: Commands) -> None:
-    """Add `mail send` and `mail read`, and their earlier spellings."""
+    """Add `mail send` and `mail read`."""
     mail = add_group(commands, "mail", SUMMARIES["mail"])
-    _add_send(
-        mail,
+    _add_send(mail)
+    _add_read(mail)
+
+
+def _add_send(commands: Commands) -> None:
+    parser = add_command(
+        commands,
         "send",
+        message,
         "Send station mail to a station of the group.",
         "The message is delivered once, in causal order with all other station mail, and waits here while the "
         "addressee is down. It is read there by `mail read`, or by a program that embeds the station.\n\n"
         "Exit codes: 0 accepted and durable here; 2 unknown station or message too large; 3 not accepted, for example "
         "because the queue is full, no peer has answered yet or the station is stopped; 4 unknown whether accepted.",
-    )
-    _add_read(
-        mail,
-        "read",
-        "Print and acknowledge the station mail that is waiting at a station.",
-        "Each message is one line: sender, tab, text. Backslashes and control characters are escaped; --json gives the "
-        "exact body. A printed message is not delivered again. A station has one reader at a time: this command, or "
-        "the program that embeds it. Outgoing mail that was lost because its addressee left the group is reported on "
-        "standard error.\n\n"
-        "Exit codes: 0 success, also if nothing is waiting; 2 usage error; 3 the station is stopped, another reader is "
-        "active, or the output cannot be written.",
-    )
-    _add_send(commands, "message", "The earlier spelling of `mail send`.")
-    _add_read(commands, "messages", "The earlier spelling of `mail read`.")
-
-
-def _add_send(commands: Commands, name: str, summary: str, details: str = "") -> None:
-    parser = add_command(
-        commands,
-        name,
-        message,
-        summary,
-        details,
         example="/var/lib/s1 s2 'backup done'",
         directory=RUNNING_STATION,
     )
@@ -86,13 +69,18 @@ def _add_send(commands: Commands, name: str, summary: str, details: str = "") ->
     )
 
 
-def _add_read(commands: Commands, name: str, summary: str, details: str = "") -> None:
+def _add_read(commands: Commands) -> None:
     parser = add_command(
         commands,
-        name,
+        "read",
         messages,
-        summary,
-        details,
+        "Print and acknowledge the station mail that is waiting at a station.",
+        "Each message is one line: sender, tab, text. Backslashes and control characters are escaped; --json gives the "
+        "exact body. A printed message is not delivered again. A station has one reader at a time: this command, or "
+        "the program that embeds it. Outgoing mail that was lost because its addressee left the group is reported on "
+        "standard error.\n\n"
+        "Exit codes: 0 success, also if nothing is waiting; 2 usage error; 3 the station is stopped, another reader is "
+        "active, or the output cannot be written.",
         example="/var/lib/s1 --follow --json",
         directory=RUNNING_STATION,
         json="Print one JSON object per line, with the message's number and inbox position.",

@@ -49,7 +49,7 @@ HEADINGS: Final = {
         "compact": "Rebuild a stopped station's store without any trace of deleted data.",
     },
 }
-"""The commands that `--help` lists. It omits the earlier spellings `groups`, `message` and `messages`."""
+"""The commands that `--help` lists."""
 SUMMARIES: Final = {name: summary for commands in HEADINGS.values() for name, summary in commands.items()}
 EXIT_CODES: Final = (
     "Exit codes: 0 success; 1 `logs verify`, `health` or `doctor` found a problem; 2 usage error; 3 the command "

@@ -52,9 +52,9 @@ def add_parsers(commands: Commands) -> None:
         run,
         SUMMARIES["run"],
         "The station logs to standard error. It exits with code 0 on SIGTERM or SIGINT and when its retirement is "
-        "complete, and with code 3 if it cannot start or continue. With settings/failover on, the signal first sends "
-        "the hosts to other stations and waits up to 2 s for a peer to store this station's messages; a second signal "
-        "ends that wait. SIGHUP is logged as sighup_ignored and has no other effect.\n\n"
+        "complete, and with code 3 if it cannot start or continue. In a group of several stations, the signal first "
+        "sends the hosts to the others and waits up to 2 s for a peer to store this station's messages; a second "
+        "signal ends that wait. SIGHUP is logged as sighup_ignored and has no other effect.\n\n"
         "Under systemd the station reports its start, its health and its progress for the watchdog.",
         example="/var/lib/s1 --http 127.0.0.1:9464",
         directory="Directory of the station, created by `init` or `join`.",

@@ -20,7 +20,6 @@ from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import PROFILES
-from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID
@@ -60,8 +59,7 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "--failover",
         action="store_true",
-        help="Turn settings/failover on: hosts resume at another station while their own is down. Recommended for a "
-        "group that will have three or more stations.",
+        help="Has no effect, because failover is always on.",
     )
     add_profile(parser)
     add_addresses(parser, required=True)
@@ -179,7 +177,7 @@ def init(options: argparse.Namespace) -> str:
         stations=stations,
         binds=binds,
     )
-    create_first_store(directory, Clock().wall(), failover=options.failover, profile=PROFILES.get(options.profile))
+    create_first_store(directory, Clock().wall(), profile=PROFILES.get(options.profile))
     return f"created station {config.info.id} in {directory}, the first station of group {config.info.group}"
 
 
@@ -214,9 +212,6 @@ def join_group(options: argparse.Namespace) -> str:
         wall=wall,
         progress=lambda text: sys.stderr.write(f"{text}\n"),
     ).info
-    _, registry = read_group(directory)
-    if (advice := failover_advice(1 + len(registry.stations()), registry.settings().failover)) is not None:
-        sys.stderr.write(f"{advice}\n")
     return (
         f"station {info.id} joined group {info.group} in slot {info.slot}; "
         f"start it with: mss-station run {quoted(directory)}"

@@ -29,19 +29,23 @@ mss-station stations retire {dir} {id} --lost"""
 
 LOST: Final = """\
 {id} is declared lost. Slot {slot} is never reused.
-Its hosts resume at other stations and receive each remaining message once. A host with a resume token
-(settings/failover on) keeps its backlog and its subscriptions; any other host must subscribe again."""
+Its hosts resume at other stations and receive each remaining message once. A host with a resume token keeps
+its backlog and its subscriptions; any other host must subscribe again."""
 
 # By the number of copies that were in force.
 LOST_MESSAGES: Final = {
     1: "Messages stored only on {id} are lost, and their senders get a `lost` receipt when they attach.\n"
-    "Every host gets a `Discontinuity`, provided that all remaining stations run release 0.3.0 or later.",
+    "Every host gets a `Discontinuity`.",
     2: "Every message that was acknowledged with two copies in force is also stored on another station.",
 }
 
+LOST_IN_PAIR: Final = """\
+Messages that {id} acknowledged with one copy, while it could not reach this station, are lost. Their senders get a
+`lost` receipt when they attach, and every host gets a `Discontinuity`."""
+
 FEWER_COPIES: Final = """\
-Warning: without {id}, fewer than three stations remain, so settings/copies auto means 1 instead of 2. Losing another
-station can then lose acknowledged messages. Add a station promptly: mss-station invite, then mss-station join."""
+Warning: without {id}, only one station remains, so each message has one copy instead of two. Losing that station
+then loses acknowledged messages. Add a station promptly: mss-station invite, then mss-station join."""
 
 STRANDED: Final = """\
 {hosts} may know too few of the remaining stations: {examples}.
@@ -118,7 +122,7 @@ def list_stations(options: argparse.Namespace) -> str:
     """Return a list of all stations, with the state of links and removals if this station is running."""
     config, registry = read_group(options.dir)
     try:
-        status = ask(options.dir, {"command": "status", "group_only": True})["status"]
+        status = check_answer(ask(options.dir, {"command": "status", "group_only": True}))["status"]
     except NotRunning:
         status = None
     stations = [
@@ -202,17 +206,18 @@ def retire(options: argparse.Namespace) -> str:
         raise Error(f"{error}; run this command at a running station of the group") from None
     if options.json:
         return json.dumps(done)
-    copies = done.get("copies_before", 1)  # a station of release 0.1.0 does not report it
+    copies = done["copies_before"]
+    was_pair = copies == 2 and done["copies_after"] == 1
     if options.lost:
-        templates = [LOST] if copies is None else [LOST, LOST_MESSAGES[copies]]
+        templates = [LOST] if copies is None else [LOST, LOST_IN_PAIR if was_pair else LOST_MESSAGES[copies]]
         templates.append(BACKLOG_RELEASED if done["released"] else BACKLOG_KEPT)
     else:
         templates = [RETIRING] if done["linked"] else [RETIRING, NOT_LINKED]
     if done["parts"]:
         templates.append(LAST_GATEWAY)
-    if copies == 2 and done["copies_after"] == 1:
+    if was_pair:
         templates.append(FEWER_COPIES)
-    count, names = done.get("stranded", 0), done.get("stranded_examples", [])
+    count, names = done["stranded"], done["stranded_examples"]
     if count:
         templates.append(STRANDED)
     examples = ", ".join([*names, "..."] if count > len(names) else names)

@@ -24,19 +24,18 @@ def station_names(status: Json) -> Names:
 
 def host_lines(status: Json) -> Iterator[str]:
     """Count the hosts, and name some of those that have expired, wait for a session or exceed a quota."""
-    if (totals := status.get("host_totals")) is None:  # the running station has not been upgraded yet
-        return
+    totals = status["host_totals"]
     yield (
         f"hosts: {totals['enrolled']} enrolled in the group; here {totals['attached']} attached, "
         f"{totals['absent']} absent, {totals['with_backlog']} with a backlog"
     )
-    if status["failover"]["enabled"] and (here := totals["attached"] + totals["absent"]):
+    if here := totals["attached"] + totals["absent"]:
         yield f"hosts of this station with a resume token: {totals['with_token']} of {here}"
     if expired := status["expired_hosts"]:
         yield f"expired hosts, whose messages are discarded until they return: {_some(expired, totals['expired'])}"
     if attaching := [attempt["host"] for attempt in status["pending"]]:
         yield f"hosts that wait for a session: {_some(attaching, totals['attaching'])}"
-    if (holds := status.get("holds")) and holds["count"]:
+    if (holds := status["holds"])["count"]:
         yield f"senders held back for a backend: {_some(holds['hosts'], holds['count'])}"
     if limited := [_limit_text(sender) for sender in status["limited_senders"]]:
         yield f"senders limited in the last minute: {_some(limited, len(limited))}"
@@ -53,10 +52,10 @@ def _some(names: list[str], total: int) -> str:
 
 def hosts_section(status: Json, *, all_hosts: bool) -> str:
     """Return the table of hosts. In a summary, a last line says which hosts it leaves out."""
-    records, totals = status["records"], status.get("host_totals")
+    records, totals = status["records"], status["host_totals"]
     if all_hosts:
         return _table(sorted(records, key=lambda record: record["host"]))
-    if totals is None or len(records) >= totals["attached"] + totals["absent"]:
+    if len(records) >= totals["attached"] + totals["absent"]:
         return _table(records, ROWS_SHOWN)
     shown = "no host has a problem"
     if records:
@@ -71,7 +70,7 @@ def format_host(status: Json) -> str:
     lines = [f"host {host['name']}: {'attached here' if status['attached'] else state}"]
     if status["expired_hosts"]:
         lines.append("expired: its messages are discarded until it returns")
-    if host["name"] in status.get("holds", {}).get("hosts", ()):
+    if host["name"] in status["holds"]["hosts"]:
         lines.append("held back: its messages wait until a backend has handled the earlier ones")
     lines += [_limit_text(sender) for sender in status["limited_senders"] if sender["host"] == host["name"]]
     for attempt in status["pending"]:
@@ -89,7 +88,7 @@ def _table(records: list[Json], limit: int | None = None) -> str:
             _position(record["sent"], record),
             f"{record['spooled']} ({format_bytes(record['spool_bytes'])})" if record["spooled"] else "",
             format_time(record["away_since"]),
-            "yes" if record.get("token") else "no",
+            "yes" if record["token"] else "no",
         ]
         for record in records
     ]

@@ -7,14 +7,12 @@ from typing import Final
 
 from roamcast.mss_station.cli.output import counted, format_bytes, format_table, format_time
 from roamcast.mss_station.cli.status_hosts import Names, host_lines, hosts_section, station_names
-from roamcast.mss_station.config.settings import failover_advice
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.plain_text import printable
 
 ROWS_SHOWN: Final = 40
 """The most rows of a table, or lines of a list, in the text form. `--json` is complete."""
 
-_PUBSUB_DIRECTIONS: Final = {(True, True): "both ways", (True, False): "out", (False, True): "in", (False, False): ""}
 _STREAM_KEYS: Final = ("stored", "delivered", "waiting", "stable", "known", "floor")
 
 
@@ -27,9 +25,9 @@ def format_status(status: Json, *, all_hosts: bool) -> str:
         *host_lines(status),
         *_message_log_lines(status, names),
         *_delivery_log_lines(status["log"]),
-        *_wakeup_lines(status.get("wakeup")),
+        *_wakeup_lines(status["wakeup"]),
         *_configuration_lines(status["configuration"]),
-        *_catch_up_lines(status.get("catch_up")),
+        *_catch_up_lines(status["catch_up"]),
         _topics_line(status["topics"]),
         *_live_lines(status),
         *_mail_lines(status["mail"]),
@@ -55,12 +53,11 @@ def _station_lines(status: Json) -> Iterator[str]:
     store = status["store"]
     yield (
         f"station {station['id']} (slot {station['slot']}) of group {station['group']}, start {station['starts']}, "
-        f"process {station['process']}, version {station.get('version', 'unknown')}"
+        f"process {station['process']}, version {station['version']}"
     )
-    publishes = f", publishes at port {station['publishes_at']}" if station["publishes_at"] else ""
-    yield printable(f"hosts at {station['hosts']}, stations at {station['stations']}{publishes}")
+    yield printable(f"hosts at {station['hosts']}, stations at {station['stations']}")
     refusal = None if status["uplinks"] == "open" else status["uplinks"]
-    if refusal is None and "health" in status and not status["health"]["ready"]:
+    if refusal is None and not status["health"]["ready"]:
         refusal = status["health"]["text"]
     yield "messages from hosts: " + ("accepted" if refusal is None else printable(f"not accepted: {refusal}"))
     yield (
@@ -68,19 +65,17 @@ def _station_lines(status: Json) -> Iterator[str]:
         f"write-ahead log {format_bytes(store['wal_bytes'])}, {format_bytes(store['free_bytes'])} free on disk, "
         f"commit p99 {store['commit_p99_ms']} ms"
     )
-    problems = status.get("health", {}).get("problems", ())
+    problems = status["health"]["problems"]
     yield from (problem["text"] for problem in problems if problem["kind"] == "disk_slow")
 
 
 def _failover_lines(status: Json) -> Iterator[str]:
-    if (failover := status.get("failover")) is None:  # the running station has not been upgraded yet
-        return
+    failover = status["failover"]
     copies = counted(failover["copies"], "copy", "copies")
-    yield f"failover {'on' if failover['enabled'] else 'off'}, {copies} of a message before it is acknowledged"
+    yield f"{copies} of a message before it is acknowledged"
+    yield from (f"one copy: {each['text']}" for each in status["health"]["problems"] if each["kind"] == "one_copy")
     if failover["isolated"]:
         yield "isolated: no peer stores this station's messages, so hosts with a resume token are sent elsewhere"
-    if (advice := failover_advice(1 + len(status["links"]), failover["enabled"])) is not None:
-        yield advice
 
 
 def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
@@ -89,8 +84,8 @@ def _message_log_lines(status: Json, names: Names) -> Iterator[str]:
     if status["collection_held_by"]:
         line += f"; garbage collection waits for {_collection_holder(status, names)}"
     yield line
-    if (backlog := status.get("backlog")) is not None:
-        yield f"backlog on disk: {counted(backlog['entries'], 'entry', 'entries')} ({format_bytes(backlog['bytes'])})"
+    backlog = status["backlog"]
+    yield f"backlog on disk: {counted(backlog['entries'], 'entry', 'entries')} ({format_bytes(backlog['bytes'])})"
     if status["lean_rows"]:
         yield f"header-only entries: {status['lean_rows']}, bodies requested from peers: {status['bodies_awaited']}"
     oldest = status["oldest_undelivered"]
@@ -140,9 +135,7 @@ def _configuration_lines(config: Json) -> Iterator[str]:
     yield from (f"fault: {text}" for text in config["faults"][:ROWS_SHOWN])
 
 
-def _catch_up_lines(catch_up: Json | None) -> Iterator[str]:
-    if catch_up is None:  # the running station has not been upgraded yet
-        return
+def _catch_up_lines(catch_up: Json) -> Iterator[str]:
     if catch_up["text"]:
         yield catch_up["text"]
     if paused := catch_up["paused_hosts"]:
@@ -150,7 +143,7 @@ def _catch_up_lines(catch_up: Json | None) -> Iterator[str]:
             f"delivery to {counted(paused, 'host')} is paused until the configuration is complete, because a "
             "subscription lacks its permission"
         )
-    for id in catch_up.get("awaited", ()):
+    for id in catch_up["awaited"]:
         yield f"{id} may have that permission: start {id}, repeat the grant here, or declare {id} lost"
 
 
@@ -292,12 +285,11 @@ def _links_table(links: list[Json]) -> str:
             "linked" if link["linked"] else "not linked",
             "never" if link["heard_s"] is None else f"{link['heard_s']:.1f} s ago",
             link["starts"],
-            _PUBSUB_DIRECTIONS[link["published_to"], link["published_from"]],
             _link_problem(link),
         ]
         for link in links
     ]
-    return format_table(["peer", "state", "last frame", "starts", "PUB/SUB", "problem"], rows, ROWS_SHOWN)
+    return format_table(["peer", "state", "last frame", "starts", "problem"], rows, ROWS_SHOWN)
 
 
 def _link_problem(link: Json) -> str:

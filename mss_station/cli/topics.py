@@ -35,7 +35,7 @@ LISTS_EXPLAINED: Final = (
 def add_parsers(commands: Commands) -> None:
     """Add the `topics` and `host-groups` commands."""
     _add_topic_commands(add_group(commands, "topics", SUMMARIES["topics"]))
-    _add_group_commands(add_group(commands, "host-groups", SUMMARIES["host-groups"], ["groups"]))
+    _add_group_commands(add_group(commands, "host-groups", SUMMARIES["host-groups"]))
 
 
 def _add_topic_commands(commands: Commands) -> None:

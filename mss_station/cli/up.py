@@ -101,9 +101,8 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--settings",
         metavar="'NAME=VALUE ...'",
-        help="Settings for a new group, separated by spaces. They override the profile. With three or more peers, "
-        "failover is on by default. Include relays=URL if hosts use a relay. In an existing group, each difference is "
-        "logged as setting_differs.",
+        help="Settings for a new group, separated by spaces. They override the profile. Include relays=URL if "
+        "hosts use a relay. In an existing group, each difference is logged as setting_differs.",
     )
     parser.add_argument(
         "--join-only", action="store_true", help="Never create a group, even if every peer's directory is empty."
@@ -157,8 +156,7 @@ def _plan(options: argparse.Namespace) -> StationPlan:
     if id_stem(id) != id:
         raise UsageError(f"{id} is the id of a replacement for {id_stem(id)}; pass that id, or end it in another way")
     peers = sorted({peer_url(url) for url in options.peers.replace(",", " ").split() or [""]})
-    defaults = {"failover": "on"} if len(peers) >= 3 else {}
-    settings, profile = defaults | _settings(options), PROFILES.get(options.profile)
+    settings, profile = _settings(options), PROFILES.get(options.profile)
     return StationPlan(station, options.group, tuple(peers), settings, not options.join_only, profile)
 
 
@@ -166,9 +164,12 @@ def _settings(options: argparse.Namespace) -> dict[str, str]:
     settings = {}
     for word in (options.settings or "").split():
         name, separator, value = word.removeprefix(schema.SETTINGS).partition("=")
-        if not separator:
-            raise UsageError(f"each of the settings must be NAME=VALUE, without spaces, and {word!r} is not")
-        read_value(schema.setting_key(name), value, None)
+        try:
+            if not separator:
+                raise UsageError(f"each of the settings must be NAME=VALUE, without spaces, and {word!r} is not")
+            read_value(schema.setting_key(name), value, None)
+        except UsageError as error:
+            raise UsageError(f"--settings or {PREFIX}SETTINGS: {error}") from None
         settings[name] = value
     return settings
 

@@ -99,7 +99,7 @@ class HostUpdates:
             self._put(schema.revocation_key(record.name, record.key), schema.revocation_value())
 
     def erase(self, names: Iterable[str]) -> None:
-        """Mark hosts as erased. Their keys are revoked too, which is all that releases up to 0.3 understand."""
+        """Mark hosts as erased. Their keys are revoked too."""
         registry = self._registry
         keys = []
         for name in names:

@@ -15,21 +15,21 @@ K = TypeVar("K")
 class HostKnown:
     """A host is new, or its number or key has changed."""
 
-    card: HostRecord  # released name
+    card: HostRecord
 
 
 @dataclass(frozen=True, slots=True)
 class HostShut:
     """A host record is invalid from here on: connections with its key are closed, but custody continues."""
 
-    card: HostRecord  # released name
+    card: HostRecord
 
 
 @dataclass(frozen=True, slots=True)
 class HostRevoked:
     """A host is revoked: it may not attach, and custody of its number ends."""
 
-    card: HostRecord  # released name
+    card: HostRecord
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,6 @@ from pathlib import Path
 from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Notice
-from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.middleware.model.view import View
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config import schema
@@ -59,7 +58,7 @@ def wanted_record(path: Path, own: StationInfo, record: StationRecord | None) ->
     if record is None:
         keys, signing = (own.key,), (own.signing_key,)
         record = StationRecord(own.id, own.slot, own.generation, own.hosts, own.stations, keys, signing)
-    moved = replace(record, hosts=own.hosts, stations=own.stations, host_key=host_key, link=LINK_VERSION[1])
+    moved = replace(record, hosts=own.hosts, stations=own.stations, host_key=host_key)
     return rotation.announced(moved, own, rotation.pending(path))
 
 

@@ -29,10 +29,9 @@ _BACKENDS: Final = GROUP_PREFIX + BACKEND
 
 OPEN_SIGNUP: Final = Profile(
     "open-signup",
-    f"With open-signup, hosts reach only the host group {BACKEND} and the topics granted to them, under quotas and "
-    "with failover, and no host expires by the size of its backlog.",
+    f"With open-signup, hosts reach only the host group {BACKEND} and the topics granted to them, under quotas, "
+    "and no host expires by the size of its backlog.",
     {
-        "failover": "on",
         "copies": "auto",
         "spool-bytes-max": "0",
         "open-recipients": _BACKENDS,

@@ -29,6 +29,7 @@ from roamcast.mss_station.config.hosts import DeletedHosts, Fault, HostChange, H
 from roamcast.mss_station.config.name_index import NameIndex
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
+    FAILOVER,
     ORDERED_PAIRS,
     SETTINGS,
     Kind,
@@ -198,7 +199,6 @@ class ConfigRegistry:
         self._hosts = HostRegistry()
         self.topic_registry = TopicRegistry(self._hosts)
         """Topics, permissions and groups by name, as they were written."""
-        self.book = self.topic_registry  # released name
         self.topic_names = NameIndex()
         self.group_names = NameIndex()
         self._closed: set[int] = set()
@@ -536,17 +536,9 @@ class ConfigRegistry:
         """Return all current and former stations, sorted by slot, including this one once it has a record."""
         return sorted(self._records.values(), key=lambda record: (record.slot, record.id))
 
-    def stations_below(self, link: int) -> list[str]:
-        """Return the ids of the remaining stations whose station link has a minor version below `link`."""
-        return [each.id for each in self.members() if each.state not in schema.ENDED and (each.link or 0) < link]
-
     def record(self, id: str) -> StationRecord | None:
         """Return the record of the station `id`, or None."""
         return self._records.get(id)
-
-    def peer_keys(self) -> frozenset[str]:
-        """Return the current and previous CURVE public keys of all active peers."""
-        return frozenset(self._peers_by_key)
 
     def keys(self, id: str) -> tuple[str, ...]:
         """Return the CURVE public keys of the station `id`, newest first; empty if it is unknown."""
@@ -567,7 +559,8 @@ class ConfigRegistry:
         changes: list[Change] = []
         name = key.removeprefix(schema.SETTINGS)
         before = self._values.pop(name, None)
-        if name in SETTINGS and (read := self._read(key, value, schema.read_setting, changes)) is not None:
+        has_effect = name in SETTINGS and name != FAILOVER
+        if has_effect and (read := self._read(key, value, schema.read_setting, changes)) is not None:
             self._values[name] = read
         conflicts = contradictions(self._values)
         for low, high in ORDERED_PAIRS:

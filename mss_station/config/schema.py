@@ -44,7 +44,6 @@ ERASED: Final = "erased/"
 SUPERSEDED: Final = "superseded/"
 MARKS: Final = (REVOKED, REPLACED, ERASED, SUPERSEDED)
 SETTINGS: Final = "settings/"
-FAILOVER_KEY: Final = f"{SETTINGS}failover"
 LOGS: Final = "logs/"
 HOLDS: Final = "holds/"
 
@@ -89,8 +88,6 @@ class StationRecord:
     """True if messages are not kept for the hosts of this lost station."""
     host_key: str | None = None
     """CURVE public key that the station presents to hosts, or None if that is the newest of `keys`."""
-    link: int | None = None
-    """The minor version of the station link that the station runs; None for 0."""
 
     @property
     def key_for_hosts(self) -> str:
@@ -296,7 +293,6 @@ def read_station(key: str, value: bytes) -> StationRecord:
         heir=_text(key, values, "heir", NAME, NAME_WANTED) if values.get("heir") is not None else None,
         released=values.get("released") is True or None,
         host_key=_curve_key(key, values, "host-key") if values.get("host-key") is not None else None,
-        link=_integer(key, values, "link", 1, INT64_MAX) if values.get("link") is not None else None,
     )
 
 

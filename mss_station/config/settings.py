@@ -4,8 +4,7 @@ To add a setting, add an entry to `SETTINGS`; commands, validation and the manua
 field of `middleware.model.settings.Settings`, which then reaches the protocol cores through `core_settings`. Read any
 other setting with `ConfigRegistry.value`. The cores' remaining timers depend on each other and keep their defaults.
 
-A station of an older release stores and relays a setting that it does not know, but ignores it. During an upgrade, a
-new setting therefore applies only at the upgraded stations. If that is unsafe, add it to `link_needed`.
+A station stores and relays a setting that it does not know, but ignores it. A store may hold one of `WITHDRAWN`.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.config.host_lists import HOSTS_WANTED, NOBODY, read_hosts
 from roamcast.mss_station.errors import SchemaError
 from roamcast.transport.identity.relay_urls import RELAYS_WANTED, relay_urls
-from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX, SLOT_MAX
+from roamcast.transport.limits import BODY_BYTES_MAX, ENDED_MAX, INT64_MAX, LIVE_ENTRIES_MAX
 from roamcast.transport.values import (
     DURATION_UNITS,
     DURATIONS,
@@ -44,13 +43,16 @@ GIB: Final = 1 << 30
 YEAR: Final = 366 * DAY
 AUTO: Final = "auto"
 NONE: Final = "none"
-FAILOVER_HEARTBEAT: Final = SECOND
-FAILOVER_MISSED_HEARTBEATS: Final = 3
-"""With failover on, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
-FAILOVER_STATIONS_MIN: Final = 3
-"""The smallest group that can lose a station and still store two copies."""
-FORGETTING_LINK: Final = 3
-"""The minor version of the station link from which a station can forget hosts. An older one would reuse numbers."""
+MISSED_HEARTBEATS: Final = 3
+"""By default, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
+DEFAULT_DOWN_AFTER_MAX: Final = 15 * SECOND
+FAILOVER: Final = "failover"
+"""The setting that has only the value on. A store may hold off, which has no effect."""
+WITHDRAWN: Final = {
+    "lean-bodies": "every station stores every body",
+    "publish-peers": "stations send to each peer directly",
+}
+"""The former settings that a store or a script may name, with what stations do instead."""
 AT_ONCE: Final = "takes effect at each station as soon as it arrives there"
 AT_START: Final = "takes effect at the next start of each station, unless its station.toml overrides it"
 
@@ -81,7 +83,7 @@ class Setting:
     about: str
     """Description for operators, in complete sentences."""
     default: Plain
-    """The default with failover off; see `defaults`."""
+    """The default while no other setting has a value; see `defaults`."""
     least: int = 1
     """The smallest valid number, in microseconds for a duration."""
     most: int = INT64_MAX
@@ -123,6 +125,11 @@ class Setting:
         else:
             is_off = value == 0 and self.name in OPTIONAL_LIMITS
             valid = type(value) is int and (is_off or self.least <= value <= self.most)
+        if self.name == FAILOVER and not valid:
+            raise SchemaError(
+                f"failover must be on, not {value!r}, because a destroyed station could otherwise lose stored "
+                "messages; leave the setting out, and set copies to 1 if a station must never wait for a peer"
+            )
         if not valid:
             shown = self.show(value) if type(value) is int and self.kind is not Kind.WORD else repr(value)
             raise SchemaError(f"{self.name} must be {self.wanted}, not {shown}")
@@ -193,43 +200,28 @@ OPTIONAL_LIMITS: Final = (
 )
 """The settings that 0, or the word off, turns off."""
 
-PUBLISH_PEERS: Final = 8
-"""The default of `publish-peers`, chosen by measurement; see docs/performance.md."""
-
 SETTINGS: Final = {
     setting.name: setting
     for setting in (
         _core("message-bytes-max", Kind.BYTES, "Largest message body that a host may send.", 1, BODY_BYTES_MAX),
         Setting(
-            "failover",
+            FAILOVER,
             Kind.WORD,
-            "Whether a host resumes at another station while its own is down. Turning it on changes the defaults of "
-            "copies, heartbeat and down-after, and Message.id of a message that is resent in a failover can differ "
-            "between hosts. Recommended from three stations on.",
-            "off",
-            words=("off", "on"),
+            "A host resumes at another station while its own is down. This cannot be turned off.",
+            "on",
+            words=("on",),
         ),
         Setting(
             "copies",
             Kind.COUNT,
             "Number of stations that must store a message before it is acknowledged to its sender or delivered. With "
-            "auto, it is 2 in a group of three or more stations, even while some are down, and otherwise 1. With "
-            "failover on, the default is auto.",
-            Settings().copies,
+            "auto, a lone station keeps one copy and a larger group keeps two, but a pair goes on with one copy while "
+            "one of its stations is down or cannot store. With 2, a pair waits instead.",
+            AUTO,
             1,
             2,
             words=(AUTO,),
             field="copies",
-        ),
-        _core(
-            "lean-bodies",
-            Kind.BYTES,
-            "Size from which a direct message's body is stored only at its origin and where its recipient is expected, "
-            "which saves traffic and disk space. A recipient that has moved gets it one round trip later, and it is "
-            "lost if those stations are lost. With 0, or with two copies, every station stores every body.",
-            0,
-            BODY_BYTES_MAX,
-            field="lean_bytes",
         ),
         _core("window-entries", Kind.COUNT, "Maximum number of unacknowledged messages sent to one host.", 1, 1 << 16),
         _core("window-bytes", Kind.BYTES, "Maximum size of unacknowledged messages sent to one host.", KIB, GIB),
@@ -393,16 +385,14 @@ SETTINGS: Final = {
         _core(
             "heartbeat",
             Kind.DURATION,
-            "Interval at which an idle station sends a heartbeat to its peers. At most down-after. With failover on, "
-            "the default is 1s.",
+            "Interval at which an idle station sends a heartbeat to its peers. At most down-after.",
             100 * MS,
             DAY,
         ),
         _core(
             "down-after",
             Kind.DURATION,
-            "Time after which a silent station is considered down. With failover on, the default is three heartbeats, "
-            "from 3s to 15s.",
+            "Time after which a silent station is considered down. The default is three heartbeats, from 3s to 15s.",
             200 * MS,
             DAY,
         ),
@@ -508,14 +498,6 @@ SETTINGS: Final = {
             LIVE_ENTRIES_MAX,
         ),
         Setting(
-            "publish-peers",
-            Kind.COUNT,
-            "Number of peers above which a station sends frames for all peers by PUB/SUB, on a separate port.",
-            PUBLISH_PEERS,
-            1,
-            SLOT_MAX,
-        ),
-        Setting(
             "spacing-us",
             Kind.COUNT,
             "Microseconds between ticks for each host that a tick delivers to, while deliveries follow each other "
@@ -546,9 +528,16 @@ def setting(name: str) -> Setting:
     """Return the setting with this name. Raises SchemaError with a suggestion."""
     if name in SETTINGS:
         return SETTINGS[name]
+    if name in WITHDRAWN:
+        raise SchemaError(f"the setting {name} was withdrawn, because {WITHDRAWN[name]}; leave it out")
     similar = difflib.get_close_matches(name.lower().replace("_", "-"), SETTINGS, 3, 0.5) or _sharing_words(name)
     hint = f"did you mean {', '.join(similar)}?" if similar else "`mss-station config list DIR --settings` shows all"
     raise SchemaError(f"unknown setting {name!r}; {hint}")
+
+
+def is_void(name: str, value: object) -> bool:
+    """Return whether a stored value belongs to a withdrawn mode, and so has no effect."""
+    return name in WITHDRAWN or (name == FAILOVER and value == "off")
 
 
 def _sharing_words(name: str) -> list[str]:
@@ -563,30 +552,11 @@ def host_lists(values: Mapping[str, Plain]) -> dict[str, tuple[str, ...]]:
 
 
 def defaults(values: Mapping[str, Plain]) -> dict[str, Plain]:
-    """Return the default of every setting, given the settings that have `values`. Failover changes three defaults."""
+    """Return the default of every setting, given the settings that have `values`. down-after follows heartbeat."""
     found = {name: definition.default for name, definition in SETTINGS.items()}
-    if values.get("failover") == "on":
-        heartbeat = max(int(values.get("heartbeat", 0)), FAILOVER_HEARTBEAT)
-        down_after = min(FAILOVER_MISSED_HEARTBEATS * heartbeat, int(found["down-after"]))
-        found |= {"copies": AUTO, "heartbeat": FAILOVER_HEARTBEAT, "down-after": down_after}
+    missed = MISSED_HEARTBEATS * int(values.get("heartbeat", 0))
+    found["down-after"] = max(int(found["down-after"]), min(missed, DEFAULT_DOWN_AFTER_MAX))
     return found
-
-
-def link_needed(name: str, value: Plain) -> int:
-    """Return the minor version of the station link that all stations need before a setting may have this value."""
-    if name == "forget-after" and value:
-        return FORGETTING_LINK
-    return 2 if (name == "topic-default" and value != "*") or (name, value) == ("spool-bytes-max", 0) else 0
-
-
-def failover_advice(stations: int, is_on: bool) -> str | None:
-    """Return the recommendation to turn failover on in a group with this many members, or None if there is none."""
-    if is_on or stations < FAILOVER_STATIONS_MIN:
-        return None
-    return (
-        "failover is off, so the hosts of a station that is down must wait for it; to let them carry on at the other "
-        "stations: mss-station config set DIR settings/failover on"
-    )
 
 
 def contradictions(values: Mapping[str, Plain]) -> list[tuple[str, str]]:
@@ -599,7 +569,7 @@ def check_pairs(values: Mapping[str, Plain], changed: str) -> None:
     """Raise SchemaError if the new value of `changed` contradicts another setting."""
     effective = {**defaults(values), **values}
     for low, high in contradictions(values):
-        if changed in (low, high) or (changed, low) == ("failover", "heartbeat"):
+        if changed in (low, high):
             low_value, high_value = (SETTINGS[name].show(effective[name]) for name in (low, high))
             remedy = f"raise settings/{high}" if changed == low else f"lower settings/{low}"
             raise SchemaError(f"{low} must not be above {high}, but {low_value} is above {high_value}; {remedy} first")
@@ -616,4 +586,4 @@ def core_settings(values: Mapping[str, Plain]) -> Settings:
     chosen: dict[str, Any] = {SETTINGS[name].field: value for name, value in effective.items() if SETTINGS[name].field}
     if effective["copies"] == AUTO:
         chosen["copies"] = AUTO_COPIES
-    return Settings(**chosen, failover=effective["failover"] == "on")
+    return Settings(**chosen)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema, topic_schema
-from roamcast.mss_station.config.settings import SETTINGS, setting
+from roamcast.mss_station.config.settings import SETTINGS, is_void, setting
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.transport.errors import DecodeError
@@ -138,6 +138,8 @@ def shown(entry: Entry) -> str:
     value = plain(entry)
     if value is None:
         return "(deleted)"
+    if entry.key.startswith(schema.SETTINGS) and is_void(entry.key.removeprefix(schema.SETTINGS), value):
+        return f"{value} (no effect)"
     known = SETTINGS.get(entry.key.removeprefix(schema.SETTINGS))
     if known is not None and isinstance(value, int | str):
         return known.show(value)

@@ -16,7 +16,7 @@ from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_lists import NOBODY, read_hosts
 from roamcast.mss_station.config.host_updates import HostUpdates
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.settings import SETTINGS, Plain, check_pairs, link_needed, setting
+from roamcast.mss_station.config.settings import SETTINGS, WITHDRAWN, Plain, check_pairs, setting
 from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS, names_value, read_names
 from roamcast.mss_station.config.topic_updates import TopicUpdates
 from roamcast.mss_station.errors import NotFound, SchemaError
@@ -76,7 +76,8 @@ class Updates:
             raise SchemaError(f"{key!r} cannot be deleted; only settings, topics, permissions and groups can")
         name = key.removeprefix(schema.SETTINGS)
         if self._value(key) is None:
-            setting(name)
+            if name not in WITHDRAWN:
+                setting(name)
             raise SchemaError(f"{key} is not set: nothing to delete")
         check_pairs({other: value for other, value in _set_values(self._registry).items() if other != name}, name)
         return self._put(key, None)
@@ -118,14 +119,9 @@ class Updates:
 
 
 def check_settings(registry: ConfigRegistry, new: Mapping[str, Plain]) -> None:
-    """Raise SchemaError if one of the `new` values contradicts another setting, or if a station would ignore it."""
-    for name, value in new.items():
+    """Raise SchemaError if one of the `new` values contradicts another setting."""
+    for name in new:
         check_pairs({**_set_values(registry), **new}, name)
-        if older := registry.stations_below(link_needed(name, value)):
-            raise SchemaError(
-                f"stations of an earlier release would ignore {name} = {SETTINGS[name].show(value)}; first upgrade "
-                f"and start {', '.join(older)}"
-            )
 
 
 def _set_values(registry: ConfigRegistry) -> dict[str, Plain]:

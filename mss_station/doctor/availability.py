@@ -4,32 +4,42 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from typing import Final
 from urllib.parse import urlsplit
 
 from roamcast.mss_station.config import schema
-from roamcast.mss_station.config.settings import FAILOVER_STATIONS_MIN, read_relay_list
+from roamcast.mss_station.config.settings import Plain, read_relay_list
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
 from roamcast.mss_station.system.markers import STATION_FILE
+
+STATIONS_MIN: Final = 3
+"""The smallest group that can lose a station and still store two copies."""
 
 
 def check_availability(group: Group) -> Iterator[Finding]:
     """Yield the findings on stations, copies and relays."""
     stations = max(1, sum(each.state == schema.ACTIVE for each in group.registry.members()))
-    if stations < FAILOVER_STATIONS_MIN:
+    if stations < STATIONS_MIN:
         yield Finding(
             Check.STATIONS,
-            f"A group needs {FAILOVER_STATIONS_MIN} stations to survive the loss of one, and this one has {stations}. "
-            "Invite each further station, and pass the token to `mss-station join` on its machine.",
+            f"{_risk(stations, group.values['copies'])} A group needs {STATIONS_MIN} stations to keep two copies while "
+            "one is down. Invite each further station, and pass the token to `mss-station join` on its machine.",
             (group.command("invite"),),
         )
-    if group.values["failover"] != "on":
-        text = "Failover is off, so the hosts of a failed station wait until it returns."
-        yield Finding(Check.FAILOVER, text, (group.set_command("failover", "on"),))
     if group.values["copies"] == 1:
         text = "A message is confirmed when one station has it, so it can be lost with that station's disk."
         yield Finding(Check.COPIES, text, (group.set_command("copies", "auto"),))
     yield from _check_durability(group)
     yield from _check_relays(group)
+
+
+def _risk(stations: int, copies: Plain) -> str:
+    """Return what a failure does to a group of one or two stations."""
+    if stations == 1:
+        return "This group has one station, so its messages are lost with that station's disk."
+    if copies == 2:
+        return "This group has two stations, so no message is confirmed while one of them is down."
+    return "This group has two stations. While one is down, the other confirms messages of which it has the only copy."
 
 
 def _check_durability(group: Group) -> Iterator[Finding]:

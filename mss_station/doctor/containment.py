@@ -29,7 +29,7 @@ ADVICE: Final = {
     "forget-after": (
         Check.FORGETTING,
         "Every revoked or erased host takes memory at all stations for ever. With the fix, such hosts are deleted, and "
-        "their names can later be enrolled again. First upgrade all stations and the audit.",
+        "their names can later be enrolled again.",
     ),
 }
 """The check and the text for each setting that only a new group gets from the profile."""

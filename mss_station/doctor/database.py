@@ -102,8 +102,8 @@ def _check_holds(connection: Connection, database: Database) -> Iterator[Finding
     if owner_lacks_holds(connection, database):
         yield Finding(
             Check.SENDER_HOLDS,
-            "The active bridge holds back no sender, so one host can fill the inbox. Once all APIs are upgraded, add a "
-            "token to each one's token file, here TOKENS. Then restart the bridges with `--hold-api URL,... "
+            "The active bridge holds back no sender, so one host can fill the inbox. Add a "
+            "token to each API's token file, here TOKENS. Then restart the bridges with `--hold-api URL,... "
             "--hold-token-file hold-token`. In the example deployment, run `make-secrets.sh --add-holds` instead.",
             (
                 "(umask 077; openssl rand -hex 32 > hold-token)",

@@ -21,7 +21,6 @@ class Check(StrEnum):
     QUOTAS = "quotas"
     BACKLOG_EXPIRY = "backlog-expiry"
     STATIONS = "stations"
-    FAILOVER = "failover"
     COPIES = "copies"
     DURABILITY = "durability"
     PLAIN_RELAY = "plain-relay"

@@ -19,7 +19,7 @@ MEMORY_PER_BUDGET: Final = 4
 
 
 def check_resources(group: Group) -> tuple[list[Finding], list[Check]]:
-    """Return the findings, and the checks that were left out because the station is stopped or too old."""
+    """Return the findings, and the checks that were left out because the station is stopped."""
     try:
         facts = check_answer(ask(group.path, {"command": "status", "group_only": True}))["status"]["station"]
     except NotRunning:

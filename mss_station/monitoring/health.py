@@ -32,6 +32,7 @@ class Reason(StrEnum):
 
     STOPPED = "stopped"
     STARTING = "starting"
+    AWAITING_UPGRADE = "awaiting_upgrade"
     STUCK = "stuck"
     STOPPING = "stopping"
     STORE_FAILED = "store_failed"
@@ -51,6 +52,7 @@ class ProblemKind(StrEnum):
     """The kinds of problem with which a station still accepts messages."""
 
     PEER_DOWN = "peer_down"
+    ONE_COPY = "one_copy"
     CONFIG_STALE = "config_stale"
     CONFIG_INCOMPLETE = "config_incomplete"
     LOG_FAILED = "log_failed"
@@ -112,6 +114,8 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         yield Reason.STOPPING, "the station is stopping"
     if intake.store_failure is not None:
         yield Reason.STORE_FAILED, intake.store_failure
+    if intake.older_peers:
+        yield Reason.AWAITING_UPGRADE, intake.older_peers
     if intake.is_joining:
         yield Reason.JOINING, "the station is still copying the group's messages from its sponsor"
     if intake.awaits_configuration:
@@ -138,7 +142,7 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         yield Reason.LOG_STALLED if intake.is_log_stalled else cause, intake.backpressure
     if not intake.is_confirmed:
         yield Reason.UNCONFIRMED, "not every station has confirmed this station as a member; start those that are down"
-    needs_peer = intake.copies > 1 and snapshot.peers
+    needs_peer = intake.copies > 1 and snapshot.peers and not intake.may_keep_one_copy
     if intake.is_isolated or (needs_peer and not any(peer.is_up for peer in snapshot.peers)):
         yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
 
@@ -149,6 +153,13 @@ def _problems(snapshot: Snapshot) -> Iterator[Problem]:
         if not peer.is_up:
             dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
             yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}{dialled}")
+    if snapshot.intake.has_one_copy:
+        peer_id = " or ".join(peer.id for peer in snapshot.peers) or "the other station"
+        text = (
+            f"{peer_id} is down, cannot store or is catching up, so new messages are confirmed with one copy "
+            f"and would be lost with this station's disk; start {peer_id}, or check its disk and the network"
+        )
+        yield Problem(ProblemKind.ONE_COPY, text)
     if faults.is_config_stale:
         yield Problem(ProblemKind.CONFIG_STALE, "the configuration is stale: changes wait for an up-to-date peer")
     if faults.config_incomplete:
@@ -182,7 +193,7 @@ def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
     """Return the health of the station in `directory`. One that does not answer within `timeout_s` is stuck.
 
     Raises:
-        Error: The control socket cannot be used, or the running station is of a release without this request.
+        Error: The control socket cannot be used.
     """
     try:
         with closing(ControlConnection(directory)) as conversation:
@@ -193,7 +204,7 @@ def ask_health(directory: Path, timeout_s: float = ANSWER_TIMEOUT_S) -> Health:
     if answer is None:
         return Health(Reason.STUCK, f"the station has not answered for {timeout_s:g} s; check its disk and CPU")
     if not answer["ok"]:
-        raise Error(f"{answer['error']}; restart it to run the installed release")
+        raise Error(answer["error"])
     health = answer["health"]
     problems = tuple(Problem(ProblemKind(each["kind"]), each["text"]) for each in health["problems"])
     return Health(None if health["ready"] else Reason(health["reason"]), health["text"], problems)

@@ -24,13 +24,11 @@ class HostScan:
 
     Args:
         is_summary: Keep only `SUMMARY_HOSTS` hosts per list. If there are more records, keep those with problems.
-        needs_tokens: Failover is on, so that an attached host without a resume token has a problem.
     """
 
-    def __init__(self, numbers: Sequence[int], *, is_summary: bool, needs_tokens: bool) -> None:
+    def __init__(self, numbers: Sequence[int], *, is_summary: bool) -> None:
         self._numbers = numbers
         self._is_summary = is_summary
-        self._needs_tokens = needs_tokens
         self._done = 0
         self._totals = Counter(dict.fromkeys(TOTALS, 0))
         self._record_count = 0
@@ -64,7 +62,7 @@ class HostScan:
         return self._done >= len(self._numbers)
 
     def _has_problem(self, record: Json) -> bool:
-        lacks_token = self._needs_tokens and record["attached"] and not record["token"]
+        lacks_token = record["attached"] and not record["token"]
         return record["state"] == "open" and bool(record["spooled"] or lacks_token)
 
     def _rank(self, record: Json) -> tuple[bool, int, int]:

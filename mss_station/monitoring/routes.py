@@ -44,6 +44,8 @@ class Site:
 
     def __init__(self, now: Callable[[], int]) -> None:
         self._snapshot: Snapshot | None = None
+        self.waiting: Health | None = None
+        """The verdict while the station waits before it opens its store."""
         self._now = now
         self._files = {
             path: Response(HTTPStatus.OK, kind, files("roamcast.mss_station.monitoring").joinpath(name).read_bytes())
@@ -67,7 +69,7 @@ class Site:
         if (render := self._renderers.get(path.rstrip("/"))) is None:
             return text_response(HTTPStatus.NOT_FOUND, "not found; this port serves /, /metrics, /healthz and /readyz")
         snapshot = self._snapshot
-        return render(snapshot, assess(snapshot, self._now()))
+        return render(snapshot, self.waiting or assess(snapshot, self._now()))
 
 
 class _Cached:

@@ -171,6 +171,7 @@ class Sampler:
         return Intake(
             is_stopping=engine.is_stopping,
             store_failure=engine.committer.reason,
+            older_peers=engine.upgrade_pause.reason,
             is_joining=core.is_joining,
             awaits_configuration=self._registry.catch_up.is_new,
             catching_up=self._catching_up.obstacle(),
@@ -183,6 +184,8 @@ class Sampler:
             is_confirmed=core.view.serving,
             is_isolated=core.is_isolated,
             copies=core.copies,
+            may_keep_one_copy=core.is_pair,
+            has_one_copy=core.has_one_copy,
             wrong_clock_lead=clock.lead if clock.is_wrong else None,
         )
 

@@ -30,6 +30,8 @@ class Intake:
 
     is_stopping: bool = False
     store_failure: str | None = None
+    older_peers: str | None = None
+    """The cause and remedy, while a peer runs an older release."""
     is_joining: bool = False
     awaits_configuration: bool = False
     """Whether this station admits no host, because it has not caught up since it joined."""
@@ -48,6 +50,10 @@ class Intake:
     """Whether every station has confirmed this one as a member."""
     is_isolated: bool = False
     copies: int = 1
+    may_keep_one_copy: bool = False
+    """Whether this is a station of a pair that goes on with one copy while its peer is down."""
+    has_one_copy: bool = False
+    """Whether it is doing so."""
     wrong_clock_lead: int | None = None
     """The system clock's lead over the peers' time in microseconds, if they agree against it."""
 

@@ -28,8 +28,8 @@ does not lengthen ticks.
 
 **Faults of libzmq.** A host can reach assertions of libzmq 4.3.5 in `stream_engine_base`, `router` and `alloc_assert`,
 and a related fault in `curve_mechanism_base`. guard.py has a table of them, with their workarounds. Floods and
-thousands of handshake properties also lead to `alloc_assert`, which the memory budget prevents. The ports for stations
-and for PUB/SUB refuse a host's key, so it reaches only the handshake there.
+thousands of handshake properties also lead to `alloc_assert`, which the memory budget prevents. The port for stations
+refuses a host's key, so it reaches only the handshake there.
 
 The other assertions on the paths of a client's bytes are out of a host's reach:
 

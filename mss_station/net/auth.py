@@ -24,7 +24,6 @@ from roamcast.mss_station.config.registry import Directory
 from roamcast.mss_station.config.schema import ENDED, HostRecord
 from roamcast.mss_station.net.rate_limit import TokenBuckets
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.sockets.zap import TRY_LATER
 
@@ -178,7 +177,7 @@ class Authenticator:
             self._metrics.count("refused.configuration_incomplete")
             return TRY_LATER
         former = self._registry.former(key) if domain == STATIONS else None
-        station = former or (self._registry.station(key) if domain in (STATIONS, PUBLISH) else None)
+        station = former or (self._registry.station(key) if domain == STATIONS else None)
         host = self._registry.host(key) if domain == HOSTS else None
         joins = station is None and domain == STATIONS and self._invited(key)
         if station is None and host is None and not joins:
@@ -223,8 +222,7 @@ class Authenticator:
     def report(self, domain: str, count: int, key: str, address: str) -> None:
         """Log refused handshakes; ZAP calls this periodically. The public key is no secret and identifies its owner."""
         connections = "1 connection" if count == 1 else f"{count} connections"
-        clients = "subscribers" if domain == PUBLISH else domain
-        text = f"{connections} from {clients}, the last from {address} with key {key or 'none'}"
+        text = f"{connections} from {domain}, the last from {address} with key {key or 'none'}"
         self._metrics.line(logging.WARNING, "keys_refused", text, domain)
 
     def _out_of_files(self) -> bool:

@@ -137,7 +137,6 @@ class Dialer:
                 self._known[slot] = _Peer(slot, info.id, endpoint, info.key, addresses)
                 self._try_next_address(self._known[slot])
         self._peers.endpoints = {slot: peer.endpoint for slot, peer in self._known.items()}
-        self._peers.pubsub.update_publisher()
 
     def retry(self) -> None:
         """Redial the peers that are unreachable, refuse the connection or have stopped answering."""
@@ -187,7 +186,6 @@ class Dialer:
 
     def reconnect(self) -> None:
         """Replace all connections, after this station's keys have changed."""
-        self._peers.pubsub.close_publisher()
         for peer in self._known.values():
             if peer.connection is not None:
                 self._connect_to(peer, peer.connection.address)
@@ -260,7 +258,6 @@ class Dialer:
             del self._peers.reasons[slot]
         self._peers.add(slot, dealer, monitor)
         self._peers.live.add(slot, live)
-        self._peers.pubsub.add(slot, address, peer.key)
         self._loop.add_reader(monitor.socket, lambda: self._read_events(slot, connection))
         self._loop.add_reader(dealer, lambda: self._read_replies(slot, connection))
 
@@ -281,7 +278,6 @@ class Dialer:
         self._peers.links.disconnected(peer.slot)
         self._peers.remove(peer.slot)
         self._peers.live.remove(peer.slot)
-        self._peers.pubsub.remove(peer.slot)
         self._loop.remove(closed.monitor.socket)
         self._loop.remove(closed.dealer)
         closed.monitor.close()

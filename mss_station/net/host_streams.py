@@ -1,4 +1,4 @@
-"""Per-connection state of host link 1.2: the partly received frame, and frames that wait for room in the socket.
+"""Per-connection state of the host link: the partly received frame, and frames that wait for room in the socket.
 
 A fragmented frame cannot be withdrawn once it is begun, and its fragments may outnumber the socket's queue. Frames
 that the socket does not accept wait here, in order. The delivery window bounds the messages among them.
@@ -16,7 +16,6 @@ from typing import Final
 import zmq
 
 from roamcast.middleware.model.fragments import Reassembly
-from roamcast.middleware.model.link_features import LinkFeatures
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.transport.sockets.accepted import wire_bytes
 
@@ -41,7 +40,7 @@ class Backlog:
 
 
 class HostStreams:
-    """The connections of agents that accept fragments.
+    """The connections on which an agent has asked for a session.
 
     Args:
         socket: The ROUTER for hosts.
@@ -56,10 +55,6 @@ class HostStreams:
         self.backlogs: dict[bytes, Backlog] = {}
         self.live_paused: set[bytes] = set()
         """The channels whose agents have paused live messages."""
-        self.with_properties: set[bytes] = set()
-        """The channels whose agents have offered host link 1.5."""
-        self.with_lifetimes: set[bytes] = set()
-        """The channels whose agents have offered host link 1.7."""
         self._socket = socket
         self._written = written
         self._on_closed = on_closed
@@ -78,17 +73,11 @@ class HostStreams:
         if len(recent) > CHANNELS_PER_HOST:
             self._lose(recent[0])
 
-    def set_features(self, channel: bytes, features: LinkFeatures) -> None:
-        """Record which forms of items a channel's agent understands."""
-        for channels, has in ((self.with_properties, features.properties), (self.with_lifetimes, features.lifetimes)):
-            (channels.add if has else channels.discard)(channel)
-
     def close(self, channel: bytes) -> None:
         """Forget a channel and discard its backlog."""
         self.channels.pop(channel, None)
         self.backlogs.pop(channel, None)
         self._progress_at.pop(channel, None)
-        self.set_features(channel, LinkFeatures())
         self.live_paused.discard(channel)
 
     def progress_due(self, channel: bytes, now: int) -> bool:

@@ -48,7 +48,6 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     UpFrame,
 )
-from roamcast.middleware.model.link_features import features_of
 from roamcast.middleware.model.settings import SECOND, Settings, earliest
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.net.auth import Owner, has_chosen_id, user_id, user_of
@@ -219,10 +218,6 @@ class HostPort:
         self._streams = HostStreams(socket, self._mark_lost, self._written)
         if memory is not None:
             memory.backlog_bytes = self._streams.backlog_bytes
-        self.with_properties = self._streams.with_properties
-        """The channels whose agents may be sent the properties of messages."""
-        self.with_lifetimes = self._streams.with_lifetimes
-        """The channels whose agents may be sent placeholders."""
 
     # ---- receiving ----
 
@@ -315,10 +310,8 @@ class HostPort:
             case Hello():
                 if not self._may_attach(channel, owner, frame, now):
                     return None
-                features = features_of(frame.version)
-                if features.fragments:
+                if frame.epoch:  # a probe opens no session, and must not displace a connection that has one
                     streams.open(channel, owner.number)
-                streams.set_features(channel, features)
             case Fragment():
                 return self._reassemble(channel, owner, frame, now)
             case LiveFlow(paused=True) if channel in streams.channels:
@@ -562,6 +555,7 @@ class HostPort:
 
     def _stream(self, channel: bytes, frames: Sequence[zmq.Frame], prev: int | None) -> None:
         if not self._streams.send(channel, frames):
+            self._metrics.count("eagain.hosts")
             self.failed[channel] = Failure(False, prev)
 
     def _mark_lost(self, channel: bytes) -> None:

@@ -31,7 +31,6 @@ from roamcast.middleware.model.station_frames import (
     MarkEcho,
     NoLink,
     PeerFrame,
-    PublishFrame,
     Refusal,
     StationFrame,
     WentBack,
@@ -39,13 +38,11 @@ from roamcast.middleware.model.station_frames import (
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Answer, Linked, LinkEffect, Seen, SendLink, Stop, StorePeerBoot
 from roamcast.middleware.peer_link.in_transit import Keys
-from roamcast.middleware.peer_link.publication import Audience
 from roamcast.mss_station.net.auth import has_chosen_id, kind_and_name
 from roamcast.mss_station.net.guard import PortGuard
 from roamcast.mss_station.net.join import JoinPort
 from roamcast.mss_station.net.live import LIVE_CAST, CastAfterGap, ClockOffset, LivePort
 from roamcast.mss_station.net.peer_sender import PeerSender, write
-from roamcast.mss_station.net.pubsub import PublishPort
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import DecodeError, OtherVersion
 from roamcast.transport.sockets.monitor import CLOSED, UNREACHABLE, UP, LinkMonitor
@@ -74,7 +71,6 @@ class PeerPort:
         dismissal_of: Returns the refusal text for a station whose membership has ended, or None.
         remember: Stores the newest boot seen of a peer.
         live: The connections for live messages.
-        pubsub: The PUB/SUB transport for broadcasts.
         guard: The guard of the socket's TCP connections, if it has any.
     """
 
@@ -88,13 +84,11 @@ class PeerPort:
         dismissal_of: Callable[[str], str | None],
         remember: Callable[[int, Seen], None],
         live: LivePort,
-        pubsub: PublishPort,
         guard: PortGuard | None = None,
     ) -> None:
         self.socket = socket
         self.links = links
         self.live = live
-        self.pubsub = pubsub
         self.joins = JoinPort(metrics, self._send_on)
         self.endpoints: dict[int, str] = {}
         """By slot: the address that the dialer tries, before any name lookup."""
@@ -144,11 +138,6 @@ class PeerPort:
         del self._dealers[slot], self._monitors[slot]
         self.failures.pop(slot, None)
         self._drop_sender(slot)
-
-    def maintain(self) -> None:
-        """Exchange clock readings and maintain PUB/SUB. Call this about once a second."""
-        self.live.send_clocks()
-        self.pubsub.maintain(self.send, self.round_trips)
 
     def pop_newly_linked(self) -> list[int]:
         """Return the slots of the peers that were linked since the last call."""
@@ -283,8 +272,6 @@ class PeerPort:
             self._marks[slot] = frame
         elif isinstance(frame, MarkEcho):
             self._echoes[slot] = frame
-        elif isinstance(frame, PublishFrame):
-            self.pubsub.receive(slot, frame, feed)
         else:
             feed(slot, frame)
 
@@ -327,7 +314,8 @@ class PeerPort:
         if is_new and (slot := self.links.slot_of(channel)) is not None:
             self._channels[slot] = channel
             self.returned.add(slot)
-            self.pubsub.peer_reconnected(slot)
+        elif user is not None and station in self.links.older:
+            self.returned.add(user)  # only the own connection shows at once when that peer stops
 
     def _decode(self, data: bytes, slot: int | None, channel: bytes | None) -> StationFrame | None:
         """Return the decoded frame, or None. A handshake of another major version is refused on `channel`."""
@@ -376,7 +364,9 @@ class PeerPort:
                 continue
             self.lost.add(slot)
             self.links.disconnected(slot)
-            if change != CLOSED:
+            if change == CLOSED:
+                self.links.closed_by_peer(slot)
+            else:
                 self.failures[slot] = change
             self.report(slot, change)
 
@@ -431,10 +421,9 @@ class PeerPort:
         """Return whether a configuration packet is in transit to `slot`."""
         return slot in self._senders and LAN_PACKET in self._senders[slot].in_transit
 
-    def broadcast(self, data: bytes, to: Audience = None, keys: Keys = ()) -> None:
-        """Send an encoded frame to the linked peers in `to`: by PUB/SUB to its subscribers, directly to the others."""
-        targets = tuple(self._dealers) if to is None else [slot for slot in to if slot in self._dealers]
-        for slot in self.pubsub.broadcast(data, to, targets):
+    def broadcast(self, data: bytes, to: Sequence[int] | None = None, keys: Keys = ()) -> None:
+        """Send an encoded frame to the linked peers among the slots `to`, or to all of them."""
+        for slot in self._dealers if to is None else [slot for slot in to if slot in self._dealers]:
             self.send(slot, data, keys)
 
     def send(self, slot: int, data: bytes, keys: Keys = ()) -> bool:
@@ -474,7 +463,6 @@ class PeerPort:
                     self._answer(channel, answer)
                 case StorePeerBoot(slot, seen):
                     self._remember(slot, seen)
-                    self.pubsub.peer_restarted(slot)
                 case Linked(slot):
                     self._linked(slot)
                 case Stop(text):

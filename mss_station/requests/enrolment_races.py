@@ -1,7 +1,7 @@
 """Enrolments at a running station, while other stations may be enrolling the same names.
 
 The station makes an inquiry (`lan_update.inquiries`). It asks its peers for the names before it writes, so that it does
-not enrol a host that exists or is being enrolled. It asks again afterwards, because a peer of an older release may have
+not enrol a host that exists or is being enrolled. It asks again afterwards, because a peer that was left out may have
 written at the same time. So all stations that answer each other report the same record.
 
 In a group of three or more, a station does not wait for its slowest peer, unless that one is enrolling the same name. A

@@ -10,12 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.lan_update.effects import Changed, LanPersist
 from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
-from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
@@ -27,6 +25,7 @@ from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.requests.changes import change_commands
 from roamcast.mss_station.runtime.bootstrap import OpenedStore, make_core, make_log, open_store, prime_core
+from roamcast.mss_station.runtime.upgrade import check_may_migrate
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
@@ -75,8 +74,7 @@ class StoppedStation:
     def wants_second_copy(self) -> bool:
         """Whether the group keeps two copies, and this station has a peer."""
         registry = self._opened.registry
-        copies, peers = registry.settings().copies, len(registry.stations())
-        return peers > 0 and (peers + 1 >= STATIONS_FOR_TWO_COPIES if copies == AUTO_COPIES else copies > 1)
+        return bool(registry.stations()) and registry.settings().copies != 1
 
     def _put(self, key: str, value: bytes | None) -> Version:
         """Write an entry. An enrolment has low priority, because another station may have made one meanwhile."""
@@ -130,11 +128,13 @@ def stopped_station(path: Path) -> Iterator[StoppedStation]:
     Raises:
         KeyFileError, StoreError, StationRetired: The station cannot be opened, or another process has locked it.
         StoreWentBack: The directory is marked as rolled back.
+        NotNow: The store needs a migration, and a peer runs an older release.
     """
     datadir.check_not_starting(path)
     with DirectoryLock(path):
         datadir.check_not_rolled_back(path)
         config = read_station(path)
+        check_may_migrate(path, config)
         with open_store(path, config) as opened:
             check_membership(config.info, opened.registry.own_record(), opened.image.view)
             station = StoppedStation(path, config, opened)

@@ -37,7 +37,7 @@ class Replication:
         `writes` is that property's value before the change. A change that wrote nothing may be the repetition of one
         from an earlier run.
         """
-        if self._engine.core.copies < 2 or not self._registry.stations():
+        if self._engine.settings.copies == 1 or not self._registry.stations():
             return {}
         return {"mark": self._mark(inherited=self.writes == writes)}
 

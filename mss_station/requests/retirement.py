@@ -10,8 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
-from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, RETIRING, HostRecord, StationRecord
@@ -116,13 +114,11 @@ class Retirement:
         return {"id": id, "state": LOST, "slot": record.slot, "released": release, "parts": parts, **effects}
 
     def _copies(self, leaving: StationRecord) -> Json:
-        """Return the copies in force before and after a removal. The first is None for a station that is lost."""
-        core = self._engine.core
-        after = self._registry.settings().copies
-        if after == AUTO_COPIES:
-            remaining = [slot for slot in core.view.living if slot != leaving.slot]
-            after = 2 if len(remaining) >= STATIONS_FOR_TWO_COPIES else 1
-        return {"copies_before": None if leaving.state == LOST else core.copies, "copies_after": after}
+        """Return the copies that the group keeps before and after a removal. The first is None for a lost station."""
+        living, wanted = self._engine.core.view.living, 1 if self._registry.settings().copies == 1 else 2
+        remaining = [slot for slot in living if slot != leaving.slot]
+        before = None if leaving.state == LOST else min(wanted, len(living))
+        return {"copies_before": before, "copies_after": min(wanted, len(remaining))}
 
     def _count_hosts_with_few_stations(self, leaving: str) -> Json:
         """Return the number of hosts that may know too few of the other stations, and some of their names."""

@@ -74,8 +74,7 @@ class StatusReport:
         elif request.get("host") is not None:
             client.answer({"ok": True, "status": {**self._collect_host(str(request["host"])), **self._collect()}})
         else:
-            numbers, needs_tokens = self._engine.core.inspect().host_numbers(), self._engine.settings.failover
-            scan = HostScan(numbers, is_summary=bool(request.get("summary")), needs_tokens=needs_tokens)
+            scan = HostScan(self._engine.core.inspect().host_numbers(), is_summary=bool(request.get("summary")))
             self._scans.add(client, self._scan(client, scan))
 
     def _scan(self, client: Client, scan: HostScan) -> Iterator[None]:
@@ -94,7 +93,6 @@ class StatusReport:
     def collect_group(self) -> Json:
         """Return the sections about stations, whose size does not depend on the number of hosts."""
         own = self._own
-        publish_port, published_to, published_from = self._engine.peers.pubsub.status()
         return {
             "station": {
                 "id": own.id,
@@ -105,12 +103,11 @@ class StatusReport:
                 "process": os.getpid(),
                 "hosts": own.hosts,
                 "stations": own.stations,
-                "publishes_at": publish_port,
                 "open_files_max": file_limit(),
                 "memory_max": memory_limit(),
                 "measures_connections": can_measure_connections(),
             },
-            "links": self._links(published_to, published_from),
+            "links": link_states(self._engine),
             "group": self._group(),
         }
 
@@ -132,13 +129,6 @@ class StatusReport:
             "counters": dict(sorted(self._metrics.counters.items())),
             **{key: section() for key, section in self._sections.items()},
         }
-
-    def _links(self, published_to: frozenset[int], published_from: frozenset[int]) -> list[Json]:
-        links = link_states(self._engine)
-        for link in links:
-            link["published_to"] = link["slot"] in published_to
-            link["published_from"] = link["slot"] in published_from
-        return links
 
     def _store_status(self) -> Json:
         store, committer = self._store, self._engine.committer

@@ -127,18 +127,12 @@ def make_core(registry: Directory, slot: int, image: DurableState) -> StationCor
     )
 
 
-def outdated(registry: Directory) -> list[int]:
-    """Return the slots of the stations whose record shows a release with station link 2.0."""
-    return [record.slot for record in registry.members() if record.link is None]
-
-
 def prime_core(registry: Directory, core: StationCore) -> None:
     """Pass a core, in its first tick, the host names, revocations, topics and cluster layout."""
     for host in [*registry.hosts(), *registry.revoked()]:
         core.learn_host(host.number, host.name, host.rekeys)
     for host in registry.revoked():
         core.revoke(host.number)
-    core.set_outdated(outdated(registry))
     core.set_catch_up(registry.catch_up)
     core.set_topics(registry.topics())
     core.set_layout(registry.layout())

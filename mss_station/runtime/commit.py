@@ -129,19 +129,20 @@ class Committer:
 
 
 class TurnedAwayHosts:
-    """The hosts that sent a frame while the store was closed. Each gets WAIT frames until the store recovers.
+    """The hosts that sent a frame while the station served none. Each gets WAIT frames until `release`.
 
-    With failover on, a host with a resume token is sent to another station instead.
+    If the store is closed, a host with a resume token is sent to another station instead.
 
     Times are monotonic microseconds.
 
     Args:
         slot: This station's slot, which WAIT names as the cause of the delay.
+        cause: Returns the text for WAIT, and the UTC time since which it applies.
     """
 
-    def __init__(self, hosts: HostPort, committer: Committer, slot: int) -> None:
+    def __init__(self, hosts: HostPort, slot: int, cause: Callable[[], tuple[str, int]]) -> None:
         self._hosts = hosts
-        self._committer = committer
+        self._cause = cause
         self._slot = slot
         self._notified_at: dict[bytes, int] = {}
 
@@ -184,4 +185,5 @@ class TurnedAwayHosts:
 
     def _send_wait(self, channel: bytes, now: int) -> None:
         self._notified_at[channel] = now
-        self._hosts.send(channel, Wait(self._committer.reason or "", self._slot, self._committer.since))
+        reason, since = self._cause()
+        self._hosts.send(channel, Wait(reason, self._slot, since))

@@ -22,7 +22,6 @@ from roamcast.middleware.model.effects import (
     SendPeer,
 )
 from roamcast.middleware.model.host_frames import Uack
-from roamcast.middleware.model.payloads import has_properties, without_properties
 from roamcast.middleware.model.rows import MessageId, Row, SpoolItem
 from roamcast.middleware.model.station_frames import (
     AdoptPart,
@@ -40,7 +39,7 @@ from roamcast.mss_station.net.peers import PeerPort
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.wire.host import encode_down
-from roamcast.transport.wire.host_fast import encode_msg, encode_page, item_as_of, item_without_properties
+from roamcast.transport.wire.host_fast import encode_msg, encode_page, item_as_of
 from roamcast.transport.wire.peer import encode_peer
 
 HOST_EVIDENCE: Final = (
@@ -48,11 +47,6 @@ HOST_EVIDENCE: Final = (
     "reuse message ids. If a newer copy of the directory exists, start that one. Otherwise run: mss-station recover "
     "DIR. It continues from this store as a new station, and tells every host that it may have missed messages"
 )
-
-
-def _split(channels: Sequence[bytes], current: set[bytes]) -> tuple[list[bytes], list[bytes]]:
-    """Return the channels that are among `current`, and the others."""
-    return [one for one in channels if one in current], [one for one in channels if one not in current]
 
 
 class Dispatcher:
@@ -158,32 +152,18 @@ class Dispatcher:
     def _deliver_retained(self, effect: DeliverRetained) -> None:
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(effect.entries))
-        channel, entries = cast(bytes, effect.channel), self._encoded(effect.entries)
-        entries = self._with_placeholders(entries) if channel in self._hosts.with_lifetimes else entries
-        self._hosts.deliver((channel,), encode_page(effect.page, entries, effect.is_last))
+        entries = self._with_placeholders(self._encoded(effect.entries))
+        self._hosts.deliver((cast(bytes, effect.channel),), encode_page(effect.page, entries, effect.is_last))
 
     def _with_placeholders(self, entries: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
         return [(position, item_as_of(item, self._wall)) for position, item in entries]
 
     def _deliver(self, effect: Deliver) -> None:
-        entries = self._encoded(effect.entries)
+        entries = self._with_placeholders(self._encoded(effect.entries))
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(entries) * len(effect.channels))
-        channels = cast(Sequence[bytes], effect.channels)
-        if (fresh := self._with_placeholders(entries)) != entries:
-            current, channels = _split(channels, self._hosts.with_lifetimes)
-            self._send_entries(effect, current, fresh)
-        if not self._hosts.with_properties.issuperset(channels):
-            basic = [(position, item_without_properties(item)) for position, item in entries]
-            if basic != entries:
-                channels, older = _split(channels, self._hosts.with_properties)
-                self._send_entries(effect, older, basic)
-        self._send_entries(effect, channels, entries)
-
-    def _send_entries(self, effect: Deliver, channels: Sequence[bytes], entries: list[tuple[int, bytes]]) -> None:
-        if channels:
-            data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
-            self._hosts.deliver(channels, data, effect.prev)
+        data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
+        self._hosts.deliver(cast(Sequence[bytes], effect.channels), data, effect.prev)
 
     def _send_host(self, effect: SendHost) -> None:
         self._hosts.deliver((cast(bytes, effect.channel),), encode_down(effect.frame))
@@ -193,12 +173,7 @@ class Dispatcher:
         if expires_at < now:
             self._metrics.count("live_over")
             return
-        channels, frame = cast(Sequence[bytes], effect.channels), effect.frame
-        if has_properties(frame.body) and not self._hosts.with_properties.issuperset(channels):
-            channels, older = _split(channels, self._hosts.with_properties)
-            basic = replace(frame, body=without_properties(frame.body))
-            self._hosts.deliver_live(older, encode_down(basic), now, expires_at)
-        self._hosts.deliver_live(channels, encode_down(frame), now, expires_at)
+        self._hosts.deliver_live(cast(Sequence[bytes], effect.channels), encode_down(effect.frame), now, expires_at)
 
     def _send_peer(self, effect: SendPeer) -> None:
         new = self._peers.without_copies(effect.slot, effect.frame)

@@ -24,7 +24,7 @@ from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.settings import MS, SECOND, Settings, earliest
-from roamcast.middleware.model.station_frames import DataBatch, PeerFrame, Snapshot
+from roamcast.middleware.model.station_frames import Claims, DataBatch, PeerFrame, Snapshot
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -34,15 +34,15 @@ from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.live import CastAfterGap, ClockOffset
 from roamcast.mss_station.net.peers import PeerInput, PeerPort
-from roamcast.mss_station.net.pubsub import claims_request
 from roamcast.mss_station.runtime.bootstrap import CurrentCore, prime_core
-from roamcast.mss_station.runtime.commit import CLOSED, RESERVE, Committer, TurnedAwayHosts
+from roamcast.mss_station.runtime.commit import CLOSED, OPEN, RESERVE, Committer, TurnedAwayHosts
 from roamcast.mss_station.runtime.disk_guard import DiskGuard
 from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
 from roamcast.mss_station.runtime.live_step import LiveStep
 from roamcast.mss_station.runtime.participant import Participant
 from roamcast.mss_station.runtime.spacing import TickSpacing
+from roamcast.mss_station.runtime.upgrade_pause import UpgradePause
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.loop import Callback, EventLoop
 from roamcast.mss_station.system.memory import CollectionPacer, collect_frozen, long_lived
@@ -111,6 +111,7 @@ class Engine:
         self.settings = registry.settings()
         self.is_linked = False
         """Whether enough peers have answered since the start that this station may assign message numbers."""
+        self.upgrade_pause = UpgradePause()
         self._is_store_in_doubt = store.is_in_doubt()
 
         self._group_clock = peers.live.group_clock
@@ -127,7 +128,7 @@ class Engine:
         self._participants: tuple[Participant, ...] = (replicator, *participants)
         self._receivers = {kind: each for each in self._participants for kind in each.frame_types}
         self._live = LiveStep(hosts, peers)
-        self._turned_away = TurnedAwayHosts(hosts, committer, current.slot)
+        self._turned_away = TurnedAwayHosts(hosts, current.slot, self._cause_of_waiting)
         self._move = Move(())
         """The MOVE frame for hosts with a resume token while the store is closed. It is saved at each reload, because
         the new core has no list of stations until its first tick."""
@@ -158,6 +159,8 @@ class Engine:
         self._reload_requested = False
         self._backpressure: str | None = None
         """The `backpressure_reason` as last passed to the core."""
+        self._can_store = True
+        """Whether the core was last told that the entries of peers are stored."""
         self._housekeep_at = 0
         self._pacer = CollectionPacer()
         self._is_measure_due = True
@@ -167,7 +170,6 @@ class Engine:
 
         self._begin_log()
         dispatcher.on(Renew, self._request_reload)
-        loop.add_reader(peers.pubsub.descriptor, self._read_published)
         loop.add_reader(peers.socket, self._read_peers)
         loop.add_reader(hosts.socket, self._read_hosts, last=True)
         loop.after_poll(self._check_not_rolled_back)
@@ -211,10 +213,10 @@ class Engine:
     def stop(self, *, flush: bool) -> None:
         """Make `run` return. Safe from any thread or a signal handler.
 
-        With `flush` and failover on, the station first sends its hosts away, and serves its peers until they have its
-        entries or `FLUSH_MAX` has passed. Otherwise it only finishes the open tick.
+        With `flush`, the station first sends its hosts away, and serves its peers until they have its entries
+        or `FLUSH_MAX` has passed. Otherwise it only finishes the open tick.
         """
-        if flush and self.settings.failover:
+        if flush:
             self._stop_requested = True
             self.loop.wake()
         else:
@@ -368,6 +370,8 @@ class Engine:
         self.peers.run_timers(now, self.clock.wall())
         if self._stop_requested:
             self._continue_stopping(now)
+        if self.peers.links.older or self.upgrade_pause.reason:
+            self._keep_hosts_away(now)
         if self.committer.state == CLOSED:
             self._live.run(now, self._turn_away, self.feed_peer, is_idle=True)
             self._turned_away.repeat(now, self.settings.wait_interval)
@@ -394,6 +398,23 @@ class Engine:
             self._stop_at = now + FLUSH_MAX
             self.core.stop()
 
+    def _keep_hosts_away(self, now: int) -> None:
+        """End all sessions while a peer runs an older release, and call the hosts back afterwards."""
+        self.upgrade_pause.update(self.peers.links.older, self.clock.wall())
+        if self.upgrade_pause.reason is None:
+            self._turned_away.release()
+            return
+        self._turned_away.repeat(now, self.settings.wait_interval)
+        for channel in list(self.core.attached_channels):  # none while the store is closed
+            self.open_tick()
+            self.core.channel_lost(channel)
+            self.hosts.send(cast(bytes, channel), NoSession())
+
+    def _cause_of_waiting(self) -> tuple[str, int]:
+        if self.upgrade_pause.reason is not None:
+            return self.upgrade_pause.reason, self.upgrade_pause.since
+        return self.committer.reason or "", self.committer.since
+
     def _next_deadline(self) -> int | None:
         """Return when `_advance` or `_flush_output` has work even without input."""
         if self.committer.state == CLOSED:
@@ -409,9 +430,6 @@ class Engine:
     def _read_peers(self) -> None:
         self.peers.drain(PEER_INPUTS_MAX, self.clock.now(), self.clock.wall(), self.feed_peer)
 
-    def _read_published(self) -> None:
-        self.peers.pubsub.drain(self.feed_peer)
-
     def _read_hosts(self) -> None:
         now = self.clock.now()
         feed = self._turn_away if self.committer.state == CLOSED else self._feed_host
@@ -426,6 +444,10 @@ class Engine:
                 return
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
+        if self.peers.links.older:
+            self.upgrade_pause.update(self.peers.links.older, self.clock.wall())
+            self._turned_away.add(channel, self.clock.now(), self.settings.wait_interval)
+            return
         if not self._tick_open:
             self._begin(is_routine=True)
         core = self._current.core
@@ -436,7 +458,7 @@ class Engine:
             self._update_backpressure()
 
     def _turn_away(self, channel: bytes, number: int, frame: UpFrame) -> None:
-        may_move = self.settings.failover and any(slot != self._current.slot for _, slot, _, _ in self._move.stations)
+        may_move = any(slot != self._current.slot for _, slot, _, _ in self._move.stations)
         if not (may_move and self._turned_away.redirect(channel, frame, self._move)):
             self._turned_away.add(channel, self.clock.now(), self.settings.wait_interval)
 
@@ -479,7 +501,7 @@ class Engine:
             for participant in self._participants:
                 participant.peer_linked(slot, self.peers.links.ahead(slot))
             # The peer has missed earlier CLAIMS frames, so act as if it had asked for a full one.
-            self.core.receive_peer(slot, claims_request(self._current.slot))
+            self.core.receive_peer(slot, Claims(False, (), (), (), 0, 0, want=(self._current.slot,)))
         if not self.is_linked and self._may_assign_numbers(now) and self._may_use_clock():
             self.is_linked = True
             self.open_tick()
@@ -512,7 +534,7 @@ class Engine:
         if self.peers.links.may_number(now):
             return True
         slots = [info.slot for info in self._registry.stations()]
-        return self.settings.failover and self.peers.have_running_peers_answered(slots)
+        return self.peers.have_running_peers_answered(slots)
 
     def _may_use_clock(self) -> bool:
         """Return whether the first entries may get this tick's time. One from the future raises every hybrid clock."""
@@ -537,6 +559,10 @@ class Engine:
             callback()
         self._backpressure = self.backpressure_reason()
         core.set_uplinks(self._backpressure)
+        self._can_store = self.committer.state == OPEN
+        core.set_can_store(self._can_store)
+        if self.committer.since:
+            core.commit_has_failed()
         if self.is_linked:
             core.set_linked()
         if self._stop_at is not None:
@@ -706,6 +732,10 @@ class Engine:
             self.open_tick()
             self._backpressure = reason
             self.core.set_uplinks(reason)
+        if self._can_store != (self.committer.state == OPEN):
+            self.open_tick()
+            self._can_store = self.committer.state == OPEN
+            self.core.set_can_store(self._can_store)
 
     @property
     def is_disk_low(self) -> bool:

@@ -6,9 +6,10 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from roamcast.middleware.model.backlog import PutBody
 from roamcast.middleware.model.rows import CONTROL_KINDS, Row
 from roamcast.middleware.model.settings import MIB
-from roamcast.middleware.model.writes import DropRows, PutBody, PutRow
+from roamcast.middleware.model.writes import DropRows, PutRow
 
 ITEM_BYTES_MAX: Final = 64 * MIB
 ROW_BYTES: Final = 600

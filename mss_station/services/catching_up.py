@@ -11,7 +11,6 @@ from typing import Final
 
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.station_frames import END_MARKS_VERSION
 from roamcast.middleware.peer_link.core import PROBE, SETTLE
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import LAN_SETTINGS
@@ -113,8 +112,6 @@ class CatchUpMonitor:
 
     def _follow_link(self, peer: StationInfo, before: _Reachability | None, reach: _Reachability) -> None:
         catch_up, port = self._replicator.catch_up, self._engine.peers
-        if reach in (_Reachability.UP, _Reachability.QUIET):
-            catch_up.set_older(peer.id, port.links.version_of(peer.slot) < END_MARKS_VERSION)
         if reach is _Reachability.UP:
             if before is _Reachability.QUIET:  # a partition can heal without a new connection
                 catch_up.returned(peer.id)
@@ -192,11 +189,11 @@ class CatchUpMonitor:
         """Raise StationStarting, on which clients repeat their request, if a change must wait for entries.
 
         Once the station has started, a quick check suffices, and `unanswered` has the peers that it still needs.
-        A peer below station link 2.4 cannot be left out while this station is behind it.
+        A peer that has not reported yet cannot be left out while this station is behind it.
         """
         catch_up = self._replicator.catch_up
-        is_behind_older = not all(catch_up.peers[id].is_upgraded for id in catch_up.behind())
-        awaits_all = self._is_starting or is_behind_older or unanswered
+        is_behind_unheard = not all(catch_up.peers[id].has_reported for id in catch_up.behind())
+        awaits_all = self._is_starting or is_behind_unheard or unanswered
         if (awaits_all and self._replicator.is_behind) or self._registry.catch_up.is_new:
             raise StationStarting(f"{self._progress()}; try again, or use another station")
         if self._engine.loop.is_stopping and unanswered:

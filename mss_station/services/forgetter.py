@@ -14,7 +14,6 @@ from roamcast.middleware.lan_update.errors import LanRefused
 from roamcast.middleware.model.effects import Notice
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import Change, ConfigRegistry, MembersChanged, SettingsChanged
-from roamcast.mss_station.config.settings import FORGETTING_LINK
 from roamcast.mss_station.config.topic_schema import GROUPS, some_names, value_in
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.runtime.engine import Engine
@@ -83,7 +82,7 @@ class Forgetter:
     def _may_run(self) -> bool:
         registry, view = self._registry, self._engine.core.view
         has_work = self._steps is not None or registry.value(SETTING) or registry.deleted_hosts.names
-        if not has_work or view.retiring or not view.serving or registry.stations_below(FORGETTING_LINK):
+        if not has_work or view.retiring or not view.serving:
             return False
         return registry.catch_up.is_settled and not self._replicator.is_stale
 

@@ -15,8 +15,6 @@ from roamcast.mss_station.config.registry import Change, ConfigRegistry
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
 
-LINK: Final = 3
-"""The minor version of the station link from which stations apply holds. Older ones only store and relay them."""
 DELETED_PER_TICK: Final = 50
 NAMES_MAX: Final = 100
 
@@ -45,7 +43,7 @@ class Holds:
             wanted = None if registry.topics().senders.is_exempt(host.number) else value
             if wanted != (entry.value if entry else None):
                 engine.put_config(key, wanted)
-        return {"older": registry.stations_below(LINK)}
+        return {}
 
     def status(self) -> Json:
         """Return the number of held hosts in the group, and the names of the first ones."""

@@ -34,7 +34,7 @@ from roamcast.transport.limits import INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.invitation import Token, utc
 
 OPEN_MAX: Final = 16
-UPGRADE_FIRST: Final = "upgrade the older side, then run the command again"
+UPGRADE_FIRST: Final = "upgrade the older side, a group by restarting all its stations, and then run the command again"
 VALID: Final = 3_600 * SECOND
 VALID_MAX: Final = 7 * DAY
 USED_GRACE: Final = DAY
@@ -109,10 +109,8 @@ class Invitations:
     def check(self, key: str, join: Join, wall: int) -> JoinRefused | None:
         """Return the refusal of a Join that is malformed or has no valid invitation under `key`, else None."""
         invitation = self._image.invitations.get(key)
-        if join.version[0] != LINK_VERSION[0]:
-            ours, theirs = (".".join(map(str, version)) for version in (LINK_VERSION, join.version))
-            text = f"the joining station uses protocol version {theirs}; the sponsor uses {ours}; {UPGRADE_FIRST}"
-            return JoinRefused("version", text, False)
+        if (refused := other_version(join)) is not None:
+            return refused
         if invitation is None or wall >= self._end(invitation):
             return JoinRefused("expired", "the invitation has expired; ask for a new token", False)
         if invitation.used_by not in (None, _identity(join)):
@@ -201,11 +199,20 @@ def record_of(join: Join, slot: int) -> StationRecord:
     """Return the station record of an admitted station."""
     keys, signing = (join.key,), (join.signing_key,)
     record = StationRecord(join.id, slot, join.generation, join.hosts, join.stations, keys, signing)
-    return replace(record, host_key=join.host_key, link=join.version[1] or None)
+    return replace(record, host_key=join.host_key)
 
 
 def _identity(join: Join) -> JoiningIdentity:
     return JoiningIdentity(join.generation, join.key)
+
+
+def other_version(join: Join) -> JoinRefused | None:
+    """Return the refusal of a station whose release has another major version of the station link, or None."""
+    if join.version[0] == LINK_VERSION[0]:
+        return None
+    ours, theirs = (".".join(map(str, version)) for version in (LINK_VERSION, join.version))
+    text = f"the joining station uses protocol version {theirs}; the sponsor uses {ours}; {UPGRADE_FIRST}"
+    return JoinRefused("version", text, False)
 
 
 def malformed(join: Join) -> JoinRefused | None:

@@ -22,7 +22,6 @@ from roamcast.mss_station.config.own_record import REJOIN_REMEDY
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE, ENDED, LOST, RETIRED, RETIRING, StationRecord
 from roamcast.mss_station.errors import RetirementDone, StationRetired
-from roamcast.mss_station.runtime.bootstrap import outdated
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
@@ -84,7 +83,6 @@ class MembershipService:
         """Pass the state of every station in the configuration to the core. A tick must be open."""
         core = self._engine.core
         core.set_stations(self._serving_stations())
-        core.set_outdated(outdated(self._registry))
         members = self._registry.members()
         newest = {record.key_for_hosts: record.slot for record in members}
         core.set_replacements({record.slot: newest[record.key_for_hosts] for record in members if record.state == LOST})

@@ -22,9 +22,16 @@ from roamcast.mss_station.net.join import JoinRequest
 from roamcast.mss_station.runtime.bootstrap import LocalConfig
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.invitations import VALID, CannotInvite, Invitations, malformed, record_of, refusal
+from roamcast.mss_station.services.invitations import (
+    VALID,
+    CannotInvite,
+    Invitations,
+    malformed,
+    other_version,
+    record_of,
+    refusal,
+)
 from roamcast.mss_station.system.control import Json
-from roamcast.transport.limits import STATIONS_MAX
 from roamcast.transport.wire.invitation import Token
 
 ADVISE_AFTER: Final = 10 * SECOND
@@ -147,7 +154,7 @@ class Sponsor:
             return JoinRefused("incomplete", f"{self._id} {reason}", False)
         lost = replace(old, state=schema.LOST, heir=None)
         others = [record for record in self._registry.members() if record != old]
-        unfit = self._unable() or self._too_old(request.join) or malformed(request.join)
+        unfit = self._unable() or other_version(request.join) or malformed(request.join)
         if refused := unfit or refusal(request.join, [*others, lost], engine.is_reachable):
             return refused
         key = schema.station_key(old.id)
@@ -195,15 +202,7 @@ class Sponsor:
 
     def _refusal(self, request: JoinRequest) -> JoinRefused | None:
         refused = self._unable() or self._invitations.check(request.key, request.join, self._engine.wall())
-        refused = refused or self._too_old(request.join)
         return refused or refusal(request.join, self._registry.members(), self._engine.is_reachable)
-
-    def _too_old(self, join: Join) -> JoinRefused | None:
-        """Refuse a station of an earlier release once the group may have written entries that it cannot read."""
-        remaining = (record for record in self._registry.members() if record.state not in schema.ENDED)
-        if join.version[1] >= min((record.link or 0 for record in remaining), default=0):
-            return None
-        return JoinRefused("version", "the group runs a newer release; upgrade the joining station first", False)
 
     def _unable(self) -> JoinRefused | None:
         committer = self._engine.committer
@@ -225,8 +224,6 @@ class Sponsor:
         if (record := self._record(join.generation)) is not None:
             entries = self._engine.replicator.entries
             keys = sorted(key for key in entries if key.startswith(schema.STATIONS))
-            if self._registry.settings().failover and len(keys) < STATIONS_MAX:
-                keys.append(schema.FAILOVER_KEY)  # `join` would otherwise recommend it
             return Joined(record.slot, self._local.config.info.group, tuple(entries[key] for key in keys))
         if unconfirmed := self._unconfirmed(join.generation):
             now = self._engine.clock.now()

@@ -33,7 +33,6 @@ class SubscriptionSources:
 
     def _start(self) -> None:
         self._asks.clear()  # tickets and serial numbers do not survive a reload
-        self._engine.replicator.catch_up.unexplained_sources = self._sources
 
     def _sources(self) -> dict[str, int]:
         """Return the slots of the awaited peers, by id."""

@@ -24,7 +24,14 @@ WAITING_FILE: Final = "waiting.json"
 FOUNDED_FOLDER: Final = "founded"
 """Holds a complete first station until its files have been moved into the directory."""
 HEALTH_TIMEOUT_S: Final = 3.0
-ABSENT: Final = (Reason.STOPPED, Reason.STARTING, Reason.STUCK, Reason.STOPPING, Reason.JOINING)
+ABSENT: Final = (
+    Reason.STOPPED,
+    Reason.STARTING,
+    Reason.AWAITING_UPGRADE,
+    Reason.STUCK,
+    Reason.STOPPING,
+    Reason.JOINING,
+)
 """With these reasons, a station's configuration may be far behind the group's, or a change may not leave it."""
 
 State = Literal["empty", "joining", "member", "unknown"]

@@ -37,17 +37,17 @@ def signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: in
     return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
 
-def create_first_store(path: Path, wall: int, *, failover: bool = False, profile: Profile | None = None) -> None:
+def create_first_store(path: Path, wall: int, *, profile: Profile | None = None) -> None:
     """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
 
-    With `failover`, the group starts with that setting on. With `profile`, it starts with its settings and host group.
+    With `profile`, the group starts with its settings and host group.
 
     Raises:
         KeyFileError: `path` is not a station directory.
         StoreError: The store already exists or cannot be created.
     """
     info = read_station(path).info
-    values = {schema.FAILOVER_KEY: schema.setting_value("on")} if failover else {}
+    values: dict[str, bytes] = {}
     if profile is not None:
         values[group_key(BACKEND)] = names_value([BACKEND])
         for name, text in {**profile.settings, **profile.for_new_groups}.items():

@@ -25,7 +25,7 @@ from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.keys import recover
-from roamcast.mss_station.config.schema import ACTIVE, FAILOVER_KEY, STATIONS, StationRecord, author_keys, read_station
+from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import SchemaError, StoreError
@@ -181,7 +181,7 @@ def join(
                 joiner,
                 joined.slot,
                 joined.group,
-                lambda info: fill(info, sponsor.slot, _verified_entries(token, joined)),
+                lambda info: fill(info, sponsor.slot, joined.entries),
                 station.binds if isinstance(station, NewStation) else None,
             )
         except KeyboardInterrupt:
@@ -266,8 +266,6 @@ def check_answer(token: Token, joiner: PendingStation, joined: Joined) -> Statio
         raise JoinError(f"{token.sponsor} answered for group {joined.group!r}, or sent a record twice")
     records: dict[str, StationRecord] = {}
     for entry in joined.entries:
-        if entry.key == FAILOVER_KEY:
-            continue
         if entry.value is None or not entry.key.startswith(STATIONS):
             raise JoinError(f"{token.sponsor} sent {entry.key!r}, which is not a station record")
         try:
@@ -290,16 +288,6 @@ def check_answer(token: Token, joiner: PendingStation, joined: Joined) -> Statio
     if joiner.key not in own.keys or joiner.signing_key not in own.signing:
         raise JoinError(f"{token.sponsor} has admitted {own.id} with other keys than those in this directory")
     return sponsor
-
-
-def _verified_entries(token: Token, joined: Joined) -> tuple[Entry, ...]:
-    """Return the entries of a checked answer, without the failover setting unless its signature can be verified."""
-    entries = {entry.key: entry for entry in joined.entries}
-    return tuple(
-        entry
-        for entry in joined.entries
-        if entry.key != FAILOVER_KEY or verify(entry, token.group, author_keys(entry, entries))
-    )
 
 
 class _JoinClient:

@@ -70,6 +70,7 @@ from roamcast.mss_station.store.batch import StoreWrite
 from roamcast.mss_station.store.mail import DropMailLost, MailStoreWrite, PutMailLost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.reading import (
+    needs_migration,
     read_entries,
     read_expired,
     read_found,
@@ -110,6 +111,7 @@ __all__ = [
     "Store",
     "StoreWrite",
     "TailWrite",
+    "needs_migration",
     "read_entries",
     "read_expired",
     "read_found",

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import BacklogEntry, Duplicate, PutBacklog, PutBody, TrimBacklog
 from roamcast.middleware.model.config_records import (
     DropEntry,
     DropHistory,
@@ -41,7 +41,6 @@ from roamcast.middleware.model.writes import (
     HostEntry,
     LastValue,
     PlaceRow,
-    PutBody,
     PutClock,
     PutClockLag,
     PutDuplicate,

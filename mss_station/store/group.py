@@ -50,18 +50,29 @@ def _view_text(view: View) -> str:
     final = [[slot, end.successor, end.cut, end.floor] for slot, end in sorted(view.final.items())]
     sets = [view.members, closed, final, sorted(view.released)]
     scalars = [view.serving, view.sponsor, view.retiring, view.handing_over, view.restored]
-    return json.dumps([*sets, *scalars, *([view.lossy] if view.lossy else [])])
+    return json.dumps([*sets, *scalars, view.lossy, sorted(view.uncopied), sorted(view.joining)])
 
 
 def _view(text: str) -> View:
     members, closed, final, released, *rest = json.loads(text)
-    rest = [tuple(value) if isinstance(value, list) else value for value in rest]
+    # Older formats lack the last fields. Their stations may have kept one copy, so all members count as uncopied.
+    omitted = [0, [], members, []][len(rest) - 4 :]
+    serving, sponsor, retiring, handing_over, restored, lossy, uncopied, joining = rest + omitted
+    if omitted and handing_over:
+        serving = False  # those formats could have both
     return View(
         tuple(members),
         dict(closed),
         {slot: Ending(successor, cut, tuple(floor)) for slot, successor, cut, floor in final},
         frozenset(released),
-        *rest,
+        serving,
+        sponsor,
+        retiring,
+        handing_over,
+        restored,
+        tuple(lossy),
+        frozenset(uncopied),
+        frozenset(joining),
     )
 
 

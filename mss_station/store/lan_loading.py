@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, LanImage, has_seen
 from roamcast.mss_station.store.checksums import Values
-from roamcast.mss_station.store.lan import NEWEST_FIRST, load_incomplete, select_history, version_of
+from roamcast.mss_station.store.lan import load_incomplete, select_history, version_of
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.own_row import load_own
 from roamcast.mss_station.store.tables import LAN_ENTRY, LAN_HISTORY
@@ -29,12 +29,12 @@ ENTRIES: Final = (
 OTHER_LINES: Final = (
     "h WHERE coalesce((SELECT h.time >= coalesce(e.after_time, 0)"
     f" AND NOT ({_LINE_REPEATS_ENTRY}) FROM lan_entry e WHERE e.key = h.key),"
-    " (time, count, node, boot) ="
-    f" (SELECT time, count, node, boot FROM lan_history WHERE key = h.key {NEWEST_FIRST} LIMIT 1),"
-    " 1)"
+    " NOT EXISTS (SELECT 1 FROM lan_history WHERE key = h.key AND +key = h.key"
+    " AND (+time, count, node, boot < 0, boot) > (h.time, h.count, h.node, h.boot < 0, h.boot)))"
 )
 """The lines that `ENTRIES` lacks: those since the version that the entry replaced, or the newest of a key without an
-entry. A line that cannot be found by its own key is selected too, so that its checksum is verified."""
+entry. A damaged line can be out of order and mislead a search. `+` makes SQLite compare each row that it finds, so that
+such a line is selected too, and its checksum is verified."""
 
 
 def load_lan(connection: Connection) -> LanImage:

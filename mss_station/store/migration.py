@@ -21,7 +21,14 @@ from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.older_checksums import json_checksum
 from roamcast.mss_station.store.own_row import change_own
-from roamcast.mss_station.store.schema import DEFINITIONS, SCHEMA_VERSION, column_types, schema_checksum, stored_columns
+from roamcast.mss_station.store.schema import (
+    CHECKED_VERSION,
+    DEFINITIONS,
+    SCHEMA_VERSION,
+    column_types,
+    schema_checksum,
+    stored_columns,
+)
 from roamcast.mss_station.store.spools import OF_RECORD
 from roamcast.mss_station.store.table import ROWS_PER_FETCH, Table
 
@@ -39,14 +46,15 @@ def migrate(connection: Connection) -> None:
     if version == SCHEMA_VERSION:
         return
     connection.execute("BEGIN IMMEDIATE")
-    connection.has_older_format = True
-    _create(connection, "row_count")  # `Table` needs it in every step
+    if version < CHECKED_VERSION:
+        _create(connection, "row_count")  # `Table` needs it in every step
     for step in range(version, SCHEMA_VERSION):
+        connection.has_older_format = step < CHECKED_VERSION
         OLDER_VERSIONS[step](connection)
-    connection.has_older_format = False
     change_own(connection, schema_checksum=schema_checksum(connection))
     connection.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
     connection.execute("COMMIT")
+    _log.info("store_migrated: from format %d to %d, which earlier releases cannot open", version, SCHEMA_VERSION)
 
 
 def _create(connection: Connection, names: str) -> None:
@@ -149,6 +157,10 @@ def _from_8(connection: Connection) -> None:
     inventory.add(connection, {(inventory.SPOOLED, 0): spooled})
 
 
+def _from_9(connection: Connection) -> None:
+    """Change no table. The number keeps out a release that may run without failover, which hosts' tokens rely on."""
+
+
 def _delete_corrupt_rows(connection: Connection, table: Table) -> None:
     """Delete the corrupt rows of an archive. They did not stop earlier releases, and must not prevent an upgrade."""
     found = connection.execute(f"SELECT {table.selection} FROM {table.name}")
@@ -226,5 +238,6 @@ OLDER_VERSIONS: Final[dict[int, Callable[[Connection], None]]] = {
     6: _from_6,
     7: _from_7,
     8: _from_8,
+    9: _from_9,
 }
 """The function that converts each older format to the next."""

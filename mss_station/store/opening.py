@@ -28,7 +28,7 @@ from roamcast.mss_station.store.failures import damaged, disk_fault, needing_rep
 from roamcast.mss_station.store.locks import HEADER_BYTES, Connection, read_header
 from roamcast.mss_station.store.migration import OLDER_VERSIONS, migrate
 from roamcast.mss_station.store.own_row import OwnRow, load_own
-from roamcast.mss_station.store.schema import SCHEMA, SCHEMA_VERSION, schema_checksum
+from roamcast.mss_station.store.schema import CHECKED_VERSION, SCHEMA, SCHEMA_VERSION, schema_checksum
 from roamcast.mss_station.system.markers import STORE_FILE, repair_remedy
 from roamcast.transport.durable_files import sync_folder
 
@@ -110,7 +110,7 @@ def reading(path: Path) -> Iterator[Connection]:
         # Check again through SQLite: the write-ahead log may contain a newer header.
         application, version = connection.execute("SELECT * FROM pragma_application_id, pragma_user_version").fetchone()
         _examine_format(path, application, version)
-        connection.has_older_format = version != SCHEMA_VERSION
+        connection.has_older_format = version < CHECKED_VERSION
         yield connection
     finally:
         connection.close()
@@ -141,10 +141,19 @@ def examine(path: Path, identity: StationIdentity) -> None:
         _log.warning("store_not_private: others can read the messages in %s: chmod 600 %s*", path, path)
 
 
-def check_schema(connection: Connection) -> None:
-    """Check the definitions of the tables and indexes. Raises sqlite3.Error, or ValueError if they are corrupt."""
+def format_of(connection: Connection) -> int:
+    """Return the number of the store's format. Raises sqlite3.Error."""
+    return int(connection.execute("PRAGMA user_version").fetchone()[0])
+
+
+def check_schema(connection: Connection, version: int | None = None) -> None:
+    """Check the definitions of the tables and indexes, for the format `version` or else the one in the header.
+
+    Raises:
+        sqlite3.Error, ValueError: They are corrupt, or cannot be read.
+    """
     shared_roots = "SELECT count(*) - count(DISTINCT rootpage) FROM sqlite_master WHERE rootpage"
-    expected = 0 if connection.has_older_format else schema_checksum(connection)
+    expected = 0 if connection.has_older_format else schema_checksum(connection, version or format_of(connection))
     if load_own(connection).schema_checksum != expected or connection.execute(shared_roots).fetchone()[0]:
         raise ValueError("the definitions of its tables, or the number of its format, are corrupt")
 
@@ -205,10 +214,10 @@ def _differ_in_one_bit(first: int, second: int) -> bool:
     return (first ^ second).bit_count() == 1
 
 
-def _has_current_schema(path: Path) -> bool:
-    """Return whether the file has the current format, whatever its header says. A later one has another checksum."""
+def _has_format(path: Path, version: int) -> bool:
+    """Return whether the file has the format `version`, whatever its header says. A later one has another checksum."""
     with suppress(sqlite3.Error, ValueError), closing(connect(path, "ro")) as connection:
-        check_schema(connection)
+        check_schema(connection, version)
         return True
     return False
 
@@ -222,7 +231,8 @@ def _examine_format(path: Path, application: int, version: int) -> None:
             f"or move {STORE_NAME}* to another folder and {repair_remedy(path.parent)}"
         )
     if version != SCHEMA_VERSION and version not in OLDER_VERSIONS:
-        if _differ_in_one_bit(version & 0xFFFF_FFFF, SCHEMA_VERSION) and _has_current_schema(path):
+        checked = range(CHECKED_VERSION, SCHEMA_VERSION + 1)
+        if any(_differ_in_one_bit(version & 0xFFFF_FFFF, each) and _has_format(path, each) for each in checked):
             raise damaged(path, "the number of its format is corrupt")
         newer = "newer than" if version > SCHEMA_VERSION else "not known to"
         raise StoreVersion(

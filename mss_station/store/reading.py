@@ -24,6 +24,7 @@ from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.opening import STORE_NAME
 from roamcast.mss_station.store.replicated import load_expired
+from roamcast.mss_station.store.schema import SCHEMA_VERSION
 from roamcast.mss_station.store.tail import PutTail, load_tail
 from roamcast.mss_station.store.verification import verify
 
@@ -85,6 +86,11 @@ def read_expired(directory: Path) -> set[int]:
 def read_found(directory: Path) -> list[PutFound]:
     """Read the entries in lost+found, oldest first. Raises as `read_lan`."""
     return _read_only(directory, load_found)
+
+
+def needs_migration(directory: Path) -> bool:
+    """Return whether the store has an older format, which opening it would convert. Raises as `read_lan`."""
+    return _read_only(directory, opening.format_of) < SCHEMA_VERSION
 
 
 def verify_store(directory: Path) -> None:

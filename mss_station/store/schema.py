@@ -8,7 +8,9 @@ import zlib
 from importlib.resources import files
 from typing import Final
 
-SCHEMA_VERSION: Final = 9
+SCHEMA_VERSION: Final = 10
+CHECKED_VERSION: Final = 9
+"""The first format with the present checksums, which cover the definitions of its tables too."""
 SCHEMA: Final = files("roamcast.mss_station.store").joinpath("schema.sql").read_text("utf-8")
 DEFINITIONS: Final = {
     found[1]: found[0]
@@ -34,7 +36,7 @@ def stored_columns(connection: sqlite3.Connection, table: str) -> set[str]:
     return {name for (name,) in connection.execute("SELECT name FROM pragma_table_info(?)", (table,))}
 
 
-def schema_checksum(connection: sqlite3.Connection) -> int:
-    """Return the CRC-32 of the current format's number and of the definitions that SQLite has stored."""
+def schema_checksum(connection: sqlite3.Connection, version: int = SCHEMA_VERSION) -> int:
+    """Return the CRC-32 of a format's number and of the definitions that SQLite has stored."""
     stored = connection.execute("SELECT name, type, tbl_name, sql FROM sqlite_master ORDER BY name")
-    return zlib.crc32(ascii([SCHEMA_VERSION, *(row for row in stored if row[0] in DEFINITIONS)]).encode())
+    return zlib.crc32(ascii([version, *(row for row in stored if row[0] in DEFINITIONS)]).encode())

@@ -49,7 +49,8 @@ class Space:
         self._directory = os.fspath(path.parent)
         self._reserve = reserve
         self._page_bytes = self._pragma("page_size")
-        self._is_limited = False
+        self.is_limited = False
+        """Whether the disk was nearly full at the last call of `needs_limit`."""
         self._free_pages: deque[int] = deque([0], SAMPLES)
         """The recent counts of free pages, less those that have been returned since."""
         self._sample_at = 0
@@ -60,9 +61,9 @@ class Space:
             nearly_full = free_bytes(self._directory) < NEARLY_FULL_BYTES
         except OSError:
             nearly_full = False  # the transaction reports the fault, if it is affected
-        if self._is_limited and not nearly_full:
+        if self.is_limited and not nearly_full:
             self._pragma(f"max_page_count = {NO_PAGE_LIMIT}")
-        self._is_limited = nearly_full
+        self.is_limited = nearly_full
         return nearly_full
 
     def limit_growth(self, has_messages: bool) -> None:

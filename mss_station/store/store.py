@@ -73,6 +73,8 @@ class Store:
         self._space = Space(connection, self._path, self._reserve)
         self._secure_deletion = SecureDeletion(connection, self._space)
         self._guard = Guard(self._path)
+        self._was_full = False
+        """Whether SQLite has reported a full disk since the last commit."""
         self._backlog = StoredBacklog(connection, self._guard)
         self._snapshot_hosts: LoadedHosts | None = None
         """The hosts that have been read ahead of the next `load`, if the last one found the station joining."""
@@ -244,8 +246,6 @@ class Store:
         """Make `housekeep` remove deleted payloads from the files, soon after `now` and from then on."""
         self._secure_deletion.note_erasure(now)
 
-    scrub_soon = start_secure_deletion  # released name
-
     def _commit(self, parts: Sequence[Batch | SnapshotWrite]) -> None:
         if self._guard.unusable is not None:
             raise self._guard.unusable
@@ -299,11 +299,12 @@ class Store:
         except BaseException as error:
             if connection.in_transaction:
                 connection.execute("ROLLBACK")
-            if isinstance(error, sqlite3.IntegrityError):  # a bug, unless a damaged key has caused the conflict
+            if self._may_be_damage(error):
                 self._guard.run(lambda: verify(connection, self._path))
             if isinstance(error, sqlite3.Error | Corrupt):
                 raise self._guard.translate(error) from error
             raise
+        self._was_full = False
         now = time.monotonic()
         self._sync_times.add(now - began, time.thread_time() - cpu_before, now)
         # The collector learns of the floors and deletions only after the commit. After a rollback, it would otherwise
@@ -313,6 +314,15 @@ class Store:
             collector.accept(floors, deleted)
         if deleted or any(not isinstance(part, Batch) or part.deletes_payloads() for part in parts):
             self._secure_deletion.note_deletion()
+
+    def _may_be_damage(self, error: BaseException) -> bool:
+        """Return whether the whole store must be verified before the error of a transaction is believed."""
+        if getattr(error, "sqlite_errorcode", None) != sqlite3.SQLITE_FULL:
+            return isinstance(error, sqlite3.IntegrityError)  # a bug, unless a damaged key has caused the conflict
+        # A damaged page number can lie beyond the largest database. If a quota is the cause, the commit is retried
+        # often, so only its first failure is checked.
+        was_full, self._was_full = self._was_full, True
+        return not was_full and not self._space.is_limited
 
     def slow_sync_s(self) -> float | None:
         """Return the seconds that a commit waits for the disk, if recent commits have repeatedly waited long."""

@@ -81,7 +81,7 @@ STATION_TOML_KEYS: Final = (
     TomlKey("stations", "address", "required", "Address advertised to other stations and in invitations."),
     TomlKey("bind-hosts", "address", "the value of `hosts`", "Address to listen on for hosts."),
     TomlKey("bind-stations", "address", "the value of `stations`", "Address to listen on for other stations."),
-    TomlKey("publish-port", "integer", "any free port", "TCP port for PUB/SUB, on the addresses of `bind-stations`."),
+    TomlKey("publish-port", "integer", "none", "Has no effect. A station opens only its two ports and `http`."),
     TomlKey(
         "durability",
         "string",
@@ -193,8 +193,6 @@ class StationConfig:
     """Endpoints by station id that override the advertised ones, for example with a forwarded port."""
     log_upload: LogUpload | None = None
     """None if the running station does not upload its delivery log."""
-    publish_port: int | None = None
-    """Port for PUB/SUB on the addresses of `bind_stations`, or None for any free port."""
     http: str | None = None
     """Endpoint to listen on for monitoring, or None."""
     wakeup: WakeupWebhook | None = None
@@ -410,7 +408,6 @@ def read_station(directory: Path) -> StationConfig:
         spacing_us=table.integer("spacing-us", 0, 1_000_000) if "spacing-us" in table.values else None,
         routes=_routes(table),
         log_upload=_log_upload(table),
-        publish_port=table.integer("publish-port", 1, PORT_MAX) if "publish-port" in table.values else None,
         http=_http(table),
         wakeup=_wakeup(table),
     )

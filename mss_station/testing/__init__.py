@@ -6,7 +6,6 @@ The package needs the `station` extra and no test framework. Only the names in `
 from roamcast.mss_station.system.supported import check_posix
 
 try:
-    from roamcast.middleware.released_paths import redirect
     from roamcast.mss_station.testing.group import LocalGroup
     from roamcast.mss_station.testing.local_relay import LocalRelay
     from roamcast.mss_station.testing.local_station import LocalStation
@@ -16,5 +15,3 @@ except ModuleNotFoundError:
     raise
 
 __all__ = ["GroupError", "LocalGroup", "LocalRelay", "LocalStation", "wait_for"]
-
-redirect(__name__, {"relay": "fault_proxy"})  # the examples of releases 0.2.0 and 0.3.0 import this path

@@ -101,9 +101,6 @@ class FaultInjector:
         self.close()
 
 
-Relay = FaultInjector  # released name
-
-
 class Proxy:
     """One port in front of one target. `accepted` counts connections, and `cuts` those that `cut` has reset."""
 

@@ -19,7 +19,6 @@ from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import relays_text
 from roamcast.mss_station.admin.entries import as_names
 from roamcast.mss_station.config.schema import LOGS
-from roamcast.mss_station.config.settings import PUBLISH_PEERS
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.runtime.bootstrap import open_store
@@ -129,8 +128,6 @@ class LocalGroup:
     def _found(self, topics: Sequence[str], settings: Mapping[str, Any]) -> None:
         for station in self.stations:
             station.create(self.name)
-        if self.links.of_stations and len(self.stations) - 1 > PUBLISH_PEERS:
-            settings = {"publish-peers": SLOT_MAX, **settings}  # PUB/SUB has its own port, which has no proxy
         for name, value in settings.items():
             self.admin.settings.set(name, value)
         everybody = "*" if "topic-default" in settings else None

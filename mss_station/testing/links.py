@@ -26,7 +26,6 @@ class Links:
         self, injector: FaultInjector, stations: Sequence[LocalStation], enabled: bool, web: LocalRelay | None = None
     ) -> None:
         self.injector = injector
-        self.relay = injector  # released name
         self._web = web
         self._all_stations = list(stations)
         self._stations = list(stations) if enabled else []

@@ -14,6 +14,8 @@ import tomli_w
 
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.errors import NotNow
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ControlError, ask
@@ -169,8 +171,8 @@ class LocalStation:
     def status(self) -> dict[str, Any] | None:
         """Return the result of `mss-station status --json`, or None if the station does not answer."""
         try:
-            status: dict[str, Any] = ask(self.directory, {"command": "status"})["status"]
-        except ControlError:
+            status: dict[str, Any] = check_answer(ask(self.directory, {"command": "status"}))["status"]
+        except (ControlError, NotNow):
             return None
         return status
 

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import compileall
-from collections.abc import Callable, Iterable
-from functools import cache
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
 
-from tests.compat.releases import RELEASES, Release
+from tests.compat.releases import LATEST, RELEASES, Release
 from tests.support.databases import database, postgres  # noqa: F401 (fixtures)
 
 
 def cases(releases: Iterable[Release]) -> list[object]:
     """Return parameters for these releases, of which all but the latest release are in the long tier."""
-    return [pytest.param(one, id=str(one), marks=[] if one == RELEASES[-1] else [pytest.mark.long]) for one in releases]
+    return [pytest.param(one, id=str(one), marks=[] if one == LATEST else [pytest.mark.long]) for one in releases]
 
 
 def only(*releases: Release) -> pytest.MarkDecorator:
@@ -34,18 +33,8 @@ def release(request: pytest.FixtureRequest) -> Release:
 
 
 @pytest.fixture(scope="session")
-def code_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Release], Path]:
-    """A function that returns a directory with the agent and the station of a release."""
-
-    @cache
-    def unpacked(release: Release) -> Path:
-        code = release.unpack("source", tmp_path_factory.mktemp("released"))
-        compileall.compile_dir(code, quiet=1)  # once, even if PYTHONDONTWRITEBYTECODE would make every process do it
-        return code
-
-    return unpacked
-
-
-@pytest.fixture
-def released_code(release: Release, code_of: Callable[[Release], Path]) -> Path:
-    return code_of(release)
+def released_code(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory with the agent and the station of the latest release."""
+    code = LATEST.unpack("source", tmp_path_factory.mktemp("released"))
+    compileall.compile_dir(code, quiet=1)  # once, even if PYTHONDONTWRITEBYTECODE would make every process do it
+    return code

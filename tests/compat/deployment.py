@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from http.client import HTTPConnection
@@ -24,6 +24,8 @@ from tests.support.harness import until
 
 DRIVER = Path(__file__).with_name("driver.py")
 CURRENT_CODE = Path(roamcast.middleware.__file__).parents[1]
+FAILOVER = {"failover": "on"}
+"""The setting with which a group of 0.6.0 has failover."""
 
 
 def free_endpoint() -> str:
@@ -109,14 +111,21 @@ class Deployment:
     def start(self, *stations: str, serving: bool = True) -> None:
         """Start stations and wait until they serve hosts or, without `serving`, until they answer commands."""
         for station in stations:
-            self._services[station] = self._spawn(*self._station_mode, station, "run", station)
+            self.launch(station)
+        self.wait_ready(*stations, serving=serving)
+
+    def launch(self, station: str) -> None:
+        """Start a station without waiting for it."""
+        self._services[station] = self._spawn(*self._station_mode, station, "run", station)
+
+    def wait_ready(self, *stations: str, serving: bool = True) -> None:
         wait(lambda: all(self._is_ready(station, serving) for station in stations), f"{stations} are ready")
         for station in stations:
             self._check_service(station)
 
-    def serve(self, name: str, arguments: str, port_option: str = "--http") -> int:
+    def serve(self, name: str, arguments: str, port_option: str = "--http", port: int = 0) -> int:
         """Start an `mss-station` command that serves HTTP, and return its port. `stop` and `kill` take its `name`."""
-        port = free_port()
+        port = port or free_port()
         self._services[name] = self._spawn("service", name, *shlex.split(arguments), port_option, f"127.0.0.1:{port}")
 
         def is_healthy() -> bool:
@@ -149,16 +158,18 @@ class Deployment:
         self._services[station].kill()
         self._services[station].wait(TIMEOUT_S)
 
-    def create_group(self, *hosts: str, stations: Sequence[str] = ("north", "south"), failover: bool = False) -> None:
+    def create_group(
+        self, *hosts: str, stations: Sequence[str] = ("north", "south"), settings: Mapping[str, str] | None = None
+    ) -> None:
         """Start stations, north first, with the topic `weather` on which only ada may send, and enrol hosts."""
         self.admin(f"init north --id north --group fleet {endpoint_options()}")
         self.start("north")
+        for name, value in (settings or {}).items():
+            self.admin(f"config set north settings/{name} {value}")
         self.admin("topics add north weather --send ada")
         for station in stations[1:]:
             self.admin(f"join {station} {self.query('invite north')['token']} --id {station} {endpoint_options()}")
             self.start(station)
-        if failover:
-            self.enable_failover(*stations)
         # An agent can move only to the stations that its last WELCOME listed.
         wait(lambda: all(sorted(self._advertised(name)) == sorted(stations) for name in stations), "all are listed")
         for host in hosts:
@@ -172,14 +183,15 @@ class Deployment:
     def _advertised(self, station: str) -> list[str]:
         return self.query(f"status {station}")["group"]["told_to_hosts"]
 
-    def enable_failover(self, *stations: str) -> None:
-        """Turn failover on at the first of `stations`, and wait until all of them have the setting."""
-        self.admin(f"config set {stations[0]} settings/failover on")
-        wait(lambda: all(self.query(f"status {name}")["failover"]["enabled"] for name in stations), "failover is on")
-
     def attach(self, host: str, station: str, **options: Any) -> None:
         self.call("open", host, **options)
         self.move(host, station)
+
+    def open_at(self, host: str, station: str, **options: Any) -> None:
+        """Open an agent that tries `station` before any other, without waiting for it."""
+        self.call("open", host, suspended=True, **options)
+        self.call("invoke", host, "move", station)
+        self.call("invoke", host, "resume")
 
     def move(self, host: str, station: str) -> None:
         def attached() -> bool:

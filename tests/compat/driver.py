@@ -102,6 +102,12 @@ class Driver:
         event.ack()
         return tuple(getattr(event, name) for name in names)
 
+    def acknowledge_offline(self, host: str) -> None:
+        """Acknowledge the next event after the agent has gone offline, so that its station does not learn of it."""
+        event = self._agents[host].receive(TIMEOUT_S)
+        self._agents[host].suspend()
+        event.ack()
+
     def park_next(self, host: str) -> None:
         """Let another reader keep the next event, and finish the one after it."""
         with ThreadPoolExecutor(1) as reader:
@@ -114,7 +120,7 @@ class Driver:
         return [receipt.state for receipt in self._agents[host].receipts()]
 
     def start_traffic(self, host: str, audiences: list[str], history: History) -> None:
-        self.open(host, acknowledge="manual")
+        """Let an application use the host's open agent, which must acknowledge manually."""
         self._traffic[host] = Traffic(self._agents[host], audiences, history)
 
     def traffic_sent(self, host: str) -> int:

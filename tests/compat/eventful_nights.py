@@ -76,9 +76,7 @@ def _first_day(group: Deployment) -> None:
     wait(lambda: not is_waiting("bob"), "bob has expired")
     group.admin("hosts revoke north cyd")
     with group.frozen("north"):  # it binds eve's device when it wakes, but south no longer waits for the answer
-        group.call("open", "eve", suspended=True)
-        group.call("invoke", "eve", "move", "south")
-        group.call("invoke", "eve", "resume")
+        group.open_at("eve", "south")
         wait(lambda: group.query("status south")["pending"], "south expects eve")
         group.call("invoke", "eve", "close")
         group.kill("south")

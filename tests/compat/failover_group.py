@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.compat.deployment import Deployment, wait
+from tests.compat.deployment import FAILOVER, Deployment, wait
 from tests.compat.interrupted_group import LARGE
 from tests.compat.relocation import start_relocated
 
@@ -41,7 +41,7 @@ EXPECTED = MESSAGES | {
 
 def interrupt(group: Deployment) -> None:
     """Bring a new group into the recorded state. Closing the deployment then kills south and east."""
-    group.create_group(*OPTIONS, "eve", stations=STATIONS, failover=True)
+    group.create_group(*OPTIONS, "eve", stations=STATIONS, settings=FAILOVER)
     group.admin("config set north settings/spool-grace 100ms")
     group.stop("north")  # closes a segment of the delivery log that the first audit settles
     group.start("north")
@@ -65,7 +65,7 @@ def interrupt(group: Deployment) -> None:
     wait(lambda: all(group.query(f"status {name}")["backlog"]["bytes"] > len(LARGE) for name in STATIONS), "backlogs")
 
     (group.home / "invitation.token").write_text(group.query("invite north --valid 7d")["token"])
-    group.admin("message north south 'in the inbox'")
+    group.admin("mail send north south 'in the inbox'")
     wait(lambda: group.query("status south")["mail"]["inbox"]["mails"], "south has the station mail")
     group.admin("backup north north.backup")
     group.stop("north")
@@ -90,7 +90,7 @@ def resume(group: Deployment, agents: Deployment | None = None) -> dict[str, Any
     received["new subscriber"] = agents.receive_until("eve", b"end")
     for host in MESSAGES:
         agents.call("invoke", host, "close")
-    return received | {"south": group.admin("messages south")}
+    return received | {"south": group.admin("mail read south")}
 
 
 def messages_until_end(agents: Deployment, host: str) -> list[tuple[Any, ...]]:

@@ -22,7 +22,7 @@ from typing import Any
 import zmq
 
 from tests.compat.accounts import hosts_that_are
-from tests.compat.deployment import Deployment, wait
+from tests.compat.deployment import FAILOVER, Deployment, wait
 from tests.compat.releases import RECORDED_AT
 from tests.support.passing_days import SETTINGS, wait_deleted, wait_without_trace
 
@@ -39,7 +39,7 @@ def record(home: Path, code: Path) -> None:
     """Bring a new group into the recorded state. Its stations run three times, a month apart."""
     stores = [SimpleNamespace(id=station, directory=home / station) for station in STATIONS]
     with Deployment(home, code, RECORDED_AT - 2 * MONTH) as group:
-        group.create_group("ada", "bob", "recent", "deleted", failover=True)
+        group.create_group("ada", "bob", "recent", "deleted", settings=FAILOVER)
         for name, value in SETTINGS.items():
             group.admin(f"config set south settings/{name} {value}")
         group.admin("hosts enrol south purged --out purged.toml")

@@ -15,7 +15,7 @@ from typing import Any
 
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.compat.accounts import hosts_that_are
-from tests.compat.deployment import Deployment, endpoint_options, wait
+from tests.compat.deployment import FAILOVER, Deployment, endpoint_options, wait
 from tests.compat.relocation import endpoints, relocate, set_routes
 
 TOPICS = [f"news-{number}" for number in range(12)]
@@ -51,7 +51,7 @@ def _cut_transfer_short(group: Deployment, faults: FaultInjector) -> None:
 
 def interrupt_return(group: Deployment, faults: FaultInjector) -> None:
     """Bring a new group into the first state."""
-    group.create_group("ada", "bob", "cyd", stations=("north", "south", "east"), failover=True)
+    group.create_group("ada", "bob", "cyd", stations=("north", "south", "east"), settings=FAILOVER)
     for topic in TOPICS:
         group.admin(f"topics add north {topic}")
     group.admin("config sync north")
@@ -103,7 +103,7 @@ def check_return(group: Deployment) -> None:
 
 def interrupt_join(group: Deployment, faults: FaultInjector) -> None:
     """Bring a new group into the second state."""
-    group.create_group("ada", "bob", "cyd", stations=("north",), failover=True)
+    group.create_group("ada", "bob", "cyd", stations=("north",), settings=FAILOVER)
     group.admin(f"host-groups add north readers {' '.join(sorted(READERS))}")
     group.admin("hosts revoke north cyd")
     group.attach("ada", "north")

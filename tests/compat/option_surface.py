@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import dataclasses
 import importlib
 from collections.abc import Iterator
 from contextlib import suppress
 from unittest import mock
 
-from roamcast.middleware.simulator.campaign import SCENARIOS, draw
 from tests.compat.driver import PROGRAMS
 from tests.compat.surface import REQUIRES, Surface
 
@@ -22,9 +20,6 @@ def describe() -> Surface:
     surface = {}
     for program, module in PROGRAMS.items():
         surface.update(_commands(program, _parser_of(module)))
-    for scenario in SCENARIOS:
-        options = dataclasses.fields(draw(scenario, 1, {}))
-        surface[f"roamcast-simulate --scenario {scenario}"] = [f"--set {option.name}" for option in options]
     return surface
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.compat.deployment import Deployment, wait
+from tests.compat.deployment import FAILOVER, Deployment, wait
 from tests.compat.surface import Surface, json_traits
 
 VARIABLE_KEYS = ("counters", "refused_keys", "handshakes_failed", "unsent", "dropped", "oldest_undelivered", "opened")
@@ -18,18 +18,20 @@ mss-station hosts revoke north cyd --json
 mss-station hosts revoke north nobody
 mss-station hosts list north --json
 mss-station stations list north --json
-mss-station groups set north crew ada --json
-mss-station groups add north crew bob --json
-mss-station groups drop north crew bob --json
+mss-station host-groups set north crew ada --json
+mss-station host-groups add north crew bob --json
+mss-station host-groups drop north crew bob --json
 mss-station topics add north news --send ada --receive @crew --json
 mss-station topics grant north news send bob --json
 mss-station topics revoke north news send bob --json
-mss-station groups list north --json
+mss-station host-groups list north --json
 mss-station topics list north --json
 mss-station topics remove north news --json
-mss-station groups delete north crew --json
+mss-station host-groups delete north crew --json
 mss-station config set north settings/away-max 14d --json
 mss-station config set north settings/away-max never
+mss-station config set north settings/failover on
+mss-station config set north settings/log-level info
 mss-station config get north settings/away-max --json
 mss-station config list north --json
 mss-station config list north --settings --json
@@ -37,9 +39,9 @@ mss-station config list north --found --json
 mss-station config delete north settings/away-max --json
 mss-station config history north settings/away-max --json
 mss-station config set north settings/clusters 'hill: north / coast: north south'
-mss-station message north south hello --json
-mss-station message north nowhere hello
-mss-station messages north --json
+mss-station mail send north south hello --json
+mss-station mail send north nowhere hello
+mss-station mail read north --json
 mss-station plan --stations 100 --json
 mss-station status north --json
 mss-station status nowhere
@@ -50,14 +52,14 @@ mh-agent send bob.toml --retain hello
 """
 WITHOUT_SOUTH = """
 mss-station status south --json
-mss-station message north south later
+mss-station mail send north south later
 mss-station status north --json
 mss-station stations retire north south --lost --force --json
 """
 AFTER_THE_LOSS = """
 mss-station status north --json
 mss-station stations list north --json
-mss-station messages north --json
+mss-station mail read north --json
 mss-station keys rotate north --json
 mss-station keys rotate north --hosts --json
 """
@@ -78,12 +80,12 @@ roamcast-simulate --count 0
 
 
 def describe(group: Deployment) -> Surface:
-    group.create_group("ada", "bob")
+    group.create_group("ada", "bob", settings=FAILOVER)
     group.attach("ada", "north")
     group.call("submit", "ada", "subscribe", "weather")
     group.call("submit", "ada", "broadcast", b"rain", topic="weather", retain=True)
     group.receive_until("ada", b"rain")
-    group.admin("message south north hello")
+    group.admin("mail send south north hello")
     wait(lambda: group.query("status north")["mail"]["inbox"]["mails"], "north has the station mail")
     settings = group.admin("config list north --settings").splitlines()[1:]
     surface = {

@@ -13,31 +13,22 @@ from tests.compat.surface import REQUIRES, Surface
 MODULES = (
     "mh_agent",
     "mss_station",
-    "middleware.errors",
-    "mss_station.errors",
-    "transport.errors",
+    "mss_station.testing",
+    "mss_station.backend.bridge",
+    "analytics.spark",
     "transport.codec",
     "transport.segment",
-    "mss_station.store",
-    "mss_station.directory",
-    "middleware.fifo_broadcast.core",
 )
-DOCUMENTED_MODULES = ("mh_agent", "mss_station", "mss_station.testing", "transport.codec", "transport.segment")
-"""The recorded parts of later releases. The modules above and the names below stay as 0.1.0 had them."""
-MODULES_SINCE_0_3 = ("mss_station.backend.bridge", "analytics.spark")
+"""The modules of the manual's table "Public imports"."""
 NAMES = (
-    "analytics.cli:main",
-    "mss_station.cli:main",
+    "middleware.errors:InvariantError",
     "mss_station.control:ControlError",
-    "middleware.mobile_host.settings:AgentSettings",
-    "middleware.mobile_host.core:AgentCore",
-    "middleware.station.core:StationCore",
-    "middleware.lan_update.node:LanNode",
-    "middleware.delta_causal.station:LiveStation",
-    "middleware.causal_unicast.station:MailStation",
-    "middleware.fifo_broadcast.claims:ClaimMatrix",
-    "middleware.fifo_broadcast.layout:Layout",
+    "mss_station.errors:StationRetired",
+    "mss_station.errors:StoreError",
+    "mss_station.errors:StoreWentBack",
+    "transport.errors:CannotBind",
 )
+"""The names that the manual gives with another path."""
 CREATED_BY_ROAMCAST = (
     "Discontinuity",
     "Live",
@@ -81,13 +72,7 @@ def describe(names: Iterable[str]) -> Surface:
 
 
 def _is_public(name: str) -> bool:
-    return not name.startswith("_") and name != "mutants"
-
-
-def _names(kind: type) -> list[str]:
-    """Return the name of a class and its aliases in the module that defines it."""
-    aliases = [name for name, value in vars(inspect.getmodule(kind)).items() if value is kind]
-    return sorted({kind.__name__, *aliases}) if kind.__module__.startswith("roamcast.") else [kind.__name__]
+    return not name.startswith("_")
 
 
 def _members(kind: type) -> list[str]:
@@ -113,7 +98,7 @@ def _assigned_attributes(method: Any) -> Iterator[str]:
 
 def _traits(value: Any) -> Iterator[str]:
     if inspect.isclass(value):
-        yield from (f"subclass of {name}" for base in value.__mro__[1:-1] for name in _names(base) if _is_public(name))
+        yield from (f"subclass of {base.__name__}" for base in value.__mro__[1:-1] if _is_public(base.__name__))
         if value.__name__ not in CREATED_BY_ROAMCAST:
             # The defaults of timers and limits may be tuned.
             yield from _parameters(value.__init__, with_defaults=value.__name__ != "AgentSettings")
@@ -127,7 +112,7 @@ def _traits(value: Any) -> Iterator[str]:
 def _parameters(function: Any, with_defaults: bool) -> Iterator[str]:
     if not getattr(function, "__module__", "").startswith("roamcast."):
         return
-    parameters = [one for one in inspect.signature(function).parameters.values() if one.name not in ("self", "mutants")]
+    parameters = [one for one in inspect.signature(function).parameters.values() if one.name != "self"]
     for position, one in enumerate(parameters):
         if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
             continue

@@ -1,4 +1,4 @@
-"""Write ``recorded/`` with released code from the git history: ``python -m tests.compat.record VERSION [PART ...]``.
+"""Record the latest release with its code from the git history: ``python -m tests.compat.record [PART ...]``.
 
 Keys and ports are random, so each recording differs. Record again only to cover more, never to make a test pass.
 """
@@ -14,32 +14,40 @@ from pathlib import Path
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from tests.compat import (
     accounts,
+    counted_night,
     eventful_nights,
     failover_group,
     forgotten_hosts,
     holds,
     incomplete_stations,
     interrupted_group,
+    log_surface,
     output_surface,
     python_surface,
     replaced_devices,
     service_surface,
+    tokenless_group,
     unfinished_work,
+    unspooled_group,
 )
 from tests.compat.bridge import backend, sql_surface
 from tests.compat.deployment import Deployment, endpoint_options, wait
 from tests.compat.kotlin import devices as kotlin_devices
 from tests.compat.kotlin.tools import public_api
-from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_1, Release
+from tests.compat.manual import Manual
+from tests.compat.releases import LATEST, NEXT_DAY, RECORDED_AT, V0_1, V0_5, V0_6, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.typescript import clients, devices, logins
 from tests.support import jvm
 from tests.support.databases import new_server
 from tests.support.release import export
+from tests.support.station_patches import keep_events_in_tail
 from tests.typescript import npm
 
-STORE_FORMATS = {V0_1: {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}}
-"""Commits that write each older format. Earlier schemas were also numbered 1, but no release can open those."""
+STORE_FORMATS = {1: "2a1feed", 2: "52f963f", 3: "7855f1d"}
+"""Commits that write the formats before 0.1.0. Earlier schemas were also numbered 1, but no release can open those."""
+FORMAT_8 = "3df6fcaa"
+"""The last commit that writes the format between those of 0.5.0 and 0.6.0."""
 
 PACKAGES = ("mh_agent", "middleware", "mss_station", "transport")
 LEFT_OUT = {"simulator", "kotlin", "typescript", "__pycache__"}
@@ -64,20 +72,16 @@ def record_audit_source(release: Release, home: Path, code: Path) -> None:
 
 def record_group(release: Release, home: Path, code: Path) -> None:
     """Record the interrupted group. Then resume it on the next day, and audit both days."""
-    scenario = interrupted_group if release == V0_1 else failover_group
-    with FaultInjector() as faults, Deployment(home, code, RECORDED_AT) as group:
-        if release == V0_1:
-            interrupted_group.interrupt(group, faults)
-        else:
-            failover_group.interrupt(group)
+    with Deployment(home, code, RECORDED_AT) as group:
+        failover_group.interrupt(group)
     pack_home(release, "group", home)
     with Deployment(home, code, RECORDED_AT + timedelta(days=1)) as group:
-        assert scenario.resume(group) == scenario.EXPECTED
-        group.stop(*scenario.STATIONS)
+        assert failover_group.resume(group) == failover_group.EXPECTED
+        group.stop(*failover_group.STATIONS)
     with Deployment(home, code, RECORDED_AT + timedelta(days=2)) as group:
-        group.start(*scenario.STATIONS)
-        group.stop(*scenario.STATIONS)
-        for station in scenario.STATIONS:
+        group.start(*failover_group.STATIONS)
+        group.stop(*failover_group.STATIONS)
+        for station in failover_group.STATIONS:
             group.admin(f"logs upload {station} uploaded")
         group.admin("logs keys north --out keys.json")
         shutil.copytree(home / "journal", home / "uploaded/fleet/journals/bob")
@@ -89,11 +93,52 @@ def record_group(release: Release, home: Path, code: Path) -> None:
     release.pack("audit", home, [home / "keys.json", *home.glob("uploaded/**/*"), *reports])
 
 
-def record_stores(release: Release, home: Path, code: Path) -> None:
-    for version, commit in STORE_FORMATS.get(release, {}).items():
+def record_tokenless(release: Release, home: Path, code: Path) -> None:
+    code = export(V0_6.commit, home / "code")
+    with FaultInjector() as faults, Deployment(home / "group", code, RECORDED_AT) as group:
+        tokenless_group.interrupt(group, faults)
+    pack_home(V0_6, "group-without-failover", group.home)
+    with Deployment(group.home, code, NEXT_DAY) as group:
+        start_relocated(group)
+        assert tokenless_group.wake(group, tokenless_group.OWN_STATIONS) == tokenless_group.EXPECTED
+
+
+def record_early_stores(release: Release, home: Path, code: Path) -> None:
+    for version, commit in STORE_FORMATS.items():
         with Deployment(home / str(version), export(commit, home / f"code-{version}"), RECORDED_AT) as group:
             _fill_one_spool(group)
-        pack_home(release, f"store-{version}", group.home)
+        pack_home(V0_1, f"store-{version}", group.home)
+
+
+def record_unspooled(release: Release, home: Path, code: Path) -> None:
+    code = export(V0_1.commit, home / "code")
+    with Deployment(home / "group", code, RECORDED_AT) as group:
+        unspooled_group.interrupt(group)
+    pack_home(V0_1, "unspooled", group.home)
+    with Deployment(group.home, code, NEXT_DAY) as group:
+        assert (received := unspooled_group.resume(group)) == unspooled_group.EXPECTED, received
+
+
+def record_log_tail(release: Release, home: Path, code: Path) -> None:
+    """Record a station of 0.5.0 that is killed while only its store has the `ack` events, which have no counts."""
+    with Deployment(home / "group", export(V0_5.commit, home / "code"), RECORDED_AT, keep_events_in_tail) as group:
+        group.create_group("ada", "bob", "cy", stations=["north"])
+        counted_night.subscribe(group, "bob")
+        counted_night.subscribe(group, "cy")
+        counted_night.wait_acknowledged(group, "cy")
+        group.call("invoke", "cy", "close")
+        counted_night.send(group, "broadcast", topic="weather")
+        assert counted_night.read(group, "bob") == counted_night.TEXTS
+        counted_night.wait_acknowledged(group, "bob")
+        group.call("submit", "bob", "send", "ada", b"this commit stores the last acknowledgement")
+        group.kill("north")
+    pack_home(V0_5, "log-tail", group.home)
+
+
+def record_format_8(release: Release, home: Path, code: Path) -> None:
+    with Deployment(home / "group", export(FORMAT_8, home / "code"), RECORDED_AT) as group:
+        failover_group.interrupt(group)
+    pack_home(V0_6, "store-8", group.home)
 
 
 def _fill_one_spool(group: Deployment) -> None:
@@ -115,19 +160,19 @@ def record_encodings(release: Release, home: Path, code: Path) -> None:
     with Deployment(home, code) as released:
         release.save("agent-state", released.call("function", "tests.compat.encodings_of_release", "agent_state"))
         vectors = code / "roamcast/tests/vectors"
-        links = ("up", "down") if release == V0_1 else ("up", "down", "peer", "join", "join_answer")
-        release.save("frames", released.call("function", "tests.compat.encodings_of_release", "frames", vectors, links))
+        release.save("frames", released.call("function", "tests.compat.encodings_of_release", "frames", vectors))
 
 
 def record_surface(release: Release, home: Path, code: Path) -> None:
+    manual, source = Manual(code / "roamcast"), log_surface.parse(code / "roamcast")
     with Deployment(home, code, RECORDED_AT) as released:
-        modules = python_surface.MODULES if release == V0_1 else python_surface.DOCUMENTED_MODULES
-        modules += python_surface.MODULES_SINCE_0_3 if release in SINCE_0_3 else ()
-        names = released.call("function", "tests.compat.python_surface", "public_names", modules)
-        names = sorted([*names, *(python_surface.NAMES if release == V0_1 else ())])
-        release.save("python", released.call("function", "tests.compat.python_surface", "describe", names))
-        release.save("options", released.call("function", "tests.compat.option_surface", "describe"))
-        release.save("output", output_surface.describe(released))
+        names = released.call("function", "tests.compat.python_surface", "public_names", python_surface.MODULES)
+        python = released.call("function", "tests.compat.python_surface", "describe", [*names, *python_surface.NAMES])
+        release.save("python", manual.python(python))
+        release.save("options", manual.options(released.call("function", "tests.compat.option_surface", "describe")))
+        release.save("output", manual.output(output_surface.describe(released)))
+    logged = {"events": log_surface.event_names(source), "loggers": log_surface.logger_names(source)}
+    release.save("log-names", {kind: sorted(found & manual.words) for kind, found in logged.items()})
 
 
 def record_devices(release: Release, home: Path, code: Path) -> None:
@@ -140,13 +185,13 @@ def record_devices(release: Release, home: Path, code: Path) -> None:
 
 def record_services(release: Release, home: Path, code: Path) -> None:
     with Deployment(home, code, RECORDED_AT) as group:
-        release.save("services", service_surface.describe(group, release))
+        release.save("services", Manual(code / "roamcast").output(service_surface.describe(group)))
 
 
 def record_bridge(release: Release, home: Path, code: Path) -> None:
     with new_server() as server:
         with Deployment(home, code, RECORDED_AT) as group:
-            metrics = backend.interrupt(group, url := server.create_database(), release in SINCE_0_5)
+            metrics = backend.interrupt(group, url := server.create_database())
         release.save("bridge-metrics", metrics)
         release.save("sql", sql_surface.describe(url))
     pack_home(release, "bridge", home)
@@ -159,11 +204,9 @@ def record_typescript(release: Release, home: Path, code: Path) -> None:
     modules = [path for path in package.glob("dist/**/*") if path.name != "roamcast.min.js"]
     release.pack("typescript-package", package, [package / "package.json", *modules])
     with Deployment(home, code, RECORDED_AT) as group, unfinished_work.new_group(group, devices.STORES) as relay:
-        devices.interrupt(group, relay, package, is_keyed=release in SINCE_0_4)
-        if release in SINCE_0_4:
-            clients.interrupt(group, package, has_unsent=release in SINCE_0_5)
-        if release in SINCE_0_5:
-            logins.interrupt(group, package)
+        devices.interrupt(group, relay, package)
+        clients.interrupt(group, package)
+        logins.interrupt(group, package)
     pack_home(release, "typescript-stores", home)
 
 
@@ -231,36 +274,39 @@ PARTS = {
     "source": record_source,
     "audit-source": record_audit_source,
     "group": record_group,
-    "stores": record_stores,
     "encodings": record_encodings,
     "surface": record_surface,
-}
-PARTS_SINCE_0_3 = {
     "devices": record_devices,
     "services": record_services,
     "bridge": record_bridge,
     "typescript": record_typescript,
+    "accounts": record_accounts,
+    "kotlin": record_kotlin,
+    "incomplete": record_incomplete,
+    "forgotten": record_forgotten,
+    "nights": record_nights,
 }
-PARTS_SINCE_0_4 = {"accounts": record_accounts, "kotlin": record_kotlin}
-PARTS_SINCE_0_5 = {"incomplete": record_incomplete, "forgotten": record_forgotten, "nights": record_nights}
+OLDER_DATA = {
+    "early-stores": record_early_stores,
+    "unspooled": record_unspooled,
+    "log-tail": record_log_tail,
+    "format-8": record_format_8,
+    "tokenless": record_tokenless,
+}
+"""Data that only certain versions write. These parts are recorded only if they are named."""
 
 
-def main(version: str = "", *parts: str) -> None:
-    releases = {str(release): release for release in RELEASES}
-    if (release := releases.get(version)) is None:
-        sys.exit(f"name a release first: {', '.join(releases)}")
-    known = dict(PARTS)
-    for since, added in ((SINCE_0_3, PARTS_SINCE_0_3), (SINCE_0_4, PARTS_SINCE_0_4), (SINCE_0_5, PARTS_SINCE_0_5)):
-        known |= added if release in since else {}
+def main(*parts: str) -> None:
+    known = PARTS | OLDER_DATA
     if unknown := set(parts) - set(known):
         sys.exit(f"unknown part {min(unknown)!r}; choose from {', '.join(known)}")
     with tempfile.TemporaryDirectory(prefix="roamcast-") as scratch:
-        code = export(release.commit, Path(scratch, "code"))
-        write_metadata(release, code)
-        for part in parts or known:
+        code = export(LATEST.commit, Path(scratch, "code"))
+        write_metadata(LATEST, code)
+        for part in parts or PARTS:
             home = Path(scratch, part)
             home.mkdir()
-            known[part](release, home, code)
+            known[part](LATEST, home, code)
             print(f"recorded {part}")
 
 

@@ -64,10 +64,15 @@ V0_2 = Release("0.2.0", "fbb07204")
 V0_3 = Release("0.3.0", "b0b2b997")
 V0_4 = Release("0.4.0", "1df93c02")
 V0_5 = Release("0.5.0", "227368c3")
-RELEASES = (V0_1, V0_2, V0_3, V0_4, V0_5)
+V0_6 = Release("0.6.0", "c0dfb817")
+RELEASES = (V0_1, V0_2, V0_3, V0_4, V0_5, V0_6)
+LATEST = RELEASES[-1]
+"""The only release whose programs must keep working. Of the others, only the stored data must."""
 SINCE_0_3 = RELEASES[RELEASES.index(V0_3) :]
 """The releases that have lifetimes, the bridge, the HTTP API, the warehouse and the TypeScript agent."""
 SINCE_0_4 = RELEASES[RELEASES.index(V0_4) :]
 """The releases that have erasure, `open-signup`, idempotency keys, the TypeScript client and the Kotlin agent."""
 SINCE_0_5 = RELEASES[RELEASES.index(V0_5) :]
 """The releases that have catching up, `forget-after`, holds, fair claims, `createAuth` and the audit's discards."""
+SINCE_0_6 = RELEASES[RELEASES.index(V0_6) :]
+"""The releases that have bulk rows."""

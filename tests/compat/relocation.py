@@ -15,9 +15,11 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
+from examples.support.ports import free_port
 from tests.compat.deployment import Deployment, free_endpoint, wait
 
 ENDPOINT = re.compile(rb"tcp://127\.0\.0\.1:\d{5}")
+PUBLISH_PORT = re.compile(rb"publish-port = \d+")
 STATE_MAGIC = b"roamcast agent state 1\n"
 RECORD_HEAD = struct.Struct(">II")
 TOKEN_PREFIX = b"rci1."
@@ -32,7 +34,7 @@ def relocate(home: Path) -> None:
         return ENDPOINT.sub(lambda found: replacements[found[0]], data)
 
     for path in home.rglob("*.toml"):
-        path.write_bytes(patch(path.read_bytes()))
+        path.write_bytes(PUBLISH_PORT.sub(lambda _: b"publish-port = %d" % free_port(), patch(path.read_bytes())))
     for path in home.glob("*.state"):
         path.write_bytes(_patch_state(path.read_bytes(), patch))
     for path in home.glob("*.token"):

@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
-from tests.compat.deployment import Deployment, wait
+from tests.compat.deployment import FAILOVER, Deployment, wait
 from tests.compat.releases import RECORDED_AT
 from tests.compat.relocation import endpoints, set_routes, start_relocated
 
@@ -36,7 +36,7 @@ FLOOR, OWN_FLOOR = 1, 21
 
 def interrupt(group: Deployment, faults: FaultInjector) -> None:
     """Bring a new group into the recorded state."""
-    group.create_group(*REPLACED, "ada", "eve", failover=True)
+    group.create_group(*REPLACED, "ada", "eve", settings=FAILOVER)
     group.admin("config set north settings/spool-grace 100ms")
     group.stop(*STATIONS)
     proxies = {station: faults.proxy(endpoint) for station, endpoint in endpoints(group.home, "stations").items()}

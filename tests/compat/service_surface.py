@@ -1,4 +1,4 @@
-"""Describe the HTTP API, the monitoring ports, and the commands that `output_surface.py` cannot run with 0.1.0."""
+"""Describe the HTTP API, the monitoring ports, and the commands that `output_surface.py` leaves out."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ from typing import Any
 
 from examples.support.ports import free_port
 from roamcast.mh_agent import generate_keys
-from tests.compat.deployment import Deployment, request, wait
+from tests.compat.deployment import FAILOVER, Deployment, request, wait
 from tests.compat.output_surface import run_script
-from tests.compat.releases import RELEASES, SINCE_0_4, SINCE_0_5, Release
 from tests.compat.surface import REQUIRES, Surface, json_traits, metrics_surface
 
 TOKENS = {
@@ -20,9 +19,12 @@ TOKENS = {
     "bridge": "bridge-token-0123456789",
     "nobody": "",
 }
-TOKEN_FILE = "{admin} admin label=ops\n{login} enrol groups=riders prefix=phone- label=login\n".format(**TOKENS)
-TOKEN_SINCE_0_4 = "{logout} enrol groups=riders prefix=phone- may=revoke,erase label=logout\n".format(**TOKENS)
-TOKEN_SINCE_0_5 = "{bridge} hold label=holds\n".format(**TOKENS)
+TOKEN_FILE = """
+{admin} admin label=ops
+{login} enrol groups=riders prefix=phone- label=login
+{logout} enrol groups=riders prefix=phone- may=revoke,erase label=logout
+{bridge} hold label=holds
+""".format(**TOKENS)
 REQUESTS = """
 admin PUT /v1/groups/riders {"hosts": ["ada"]}
 login POST /v1/hosts {"name": "phone-1", "public_key": KEY, "groups": ["riders"]}
@@ -75,13 +77,17 @@ mss-station backup north north.backup --json
 mss-station restore north.backup restored --alone --json
 mss-station bridge missing.toml --database ''
 """
-REQUESTS_SINCE_0_4 = """
+LATER_REQUESTS = """
 login POST /v1/hosts/phone-1/erase
 logout POST /v1/hosts/phone-1/revoke
 logout POST /v1/hosts/phone-1/erase
 admin GET /v1/hosts/phone-1
+bridge POST /v1/holds {"hosts": ["bob", "nobody"], "seconds": 300}
+bridge POST /v1/holds {"hosts": ["bob"], "seconds": -1}
+bridge GET /v1/hosts
+login POST /v1/holds {"hosts": ["bob"], "seconds": 0}
 """
-COMMANDS_SINCE_0_4 = """
+LATER_COMMANDS = """
 mss-station health north --wait 60 --json
 mss-station doctor north --json
 mss-station hosts erase north dee --json
@@ -89,30 +95,22 @@ mss-station host-groups add north backend ada --json
 mss-station config apply north open-signup --dry-run --json
 mss-station config apply north open-signup --json
 mss-station compact restored --json
-"""
-REQUESTS_SINCE_0_5 = """
-bridge POST /v1/holds {"hosts": ["bob", "nobody"], "seconds": 300}
-bridge POST /v1/holds {"hosts": ["bob"], "seconds": -1}
-bridge GET /v1/hosts
-login POST /v1/holds {"hosts": ["bob"], "seconds": 0}
-"""
-COMMANDS_SINCE_0_5 = """
 mss-station hosts erase north --absent 180d --dry-run --json
 mss-station hosts erase north --absent 180d --json
 mss-station hosts erase north nobody --skip-unknown --json
 mss-station hosts revoke north nobody --skip-unknown --json
 """
+"""These erase hosts and close the group, so they come after the metrics."""
 
 
-def describe(group: Deployment, release: Release = RELEASES[-1]) -> Surface:
-    """Describe the answers of a new group to the requests and commands that `release` has."""
-    group.create_group("ada", "bob", failover=True)
+def describe(group: Deployment) -> Surface:
+    """Describe the answers of a new group to the requests and commands above."""
+    group.create_group("ada", "bob", settings=FAILOVER)
     group.stop("north")
     station = group.serve("north", "run north")
     relay = group.serve("relay", f"relay north --listen 127.0.0.1:{free_port()}")
     (group.home / "tokens").touch(0o600)
-    added = (TOKEN_SINCE_0_4 if release in SINCE_0_4 else "") + (TOKEN_SINCE_0_5 if release in SINCE_0_5 else "")
-    (group.home / "tokens").write_text(TOKEN_FILE + added)
+    (group.home / "tokens").write_text(TOKEN_FILE)
     api = group.serve("api", "api north --token-file tokens", "--listen")
     for host in ("ada", "bob"):
         group.attach(host, "north")
@@ -128,14 +126,9 @@ def describe(group: Deployment, release: Release = RELEASES[-1]) -> Surface:
     surface["station GET /"] = [f"status {request(station, 'GET', '/')[0]}"]
     for port in (station, relay):
         surface |= metrics_surface(request(port, "GET", "/metrics")[1])
-    if release in SINCE_0_4:
-        group.admin("host-groups add north riders phone-1")
-        surface |= {line: _answer(api, *line.split()) for line in REQUESTS_SINCE_0_4.strip().splitlines()}
-        surface |= run_script(group, "running", COMMANDS_SINCE_0_4)
-    if release in SINCE_0_5:
-        surface |= {line: _answer(api, *line.split(maxsplit=3)) for line in REQUESTS_SINCE_0_5.strip().splitlines()}
-        surface |= run_script(group, "running", COMMANDS_SINCE_0_5)
-    return surface
+    group.admin("host-groups add north riders phone-1")
+    surface |= {line: _answer(api, *line.split(maxsplit=3)) for line in LATER_REQUESTS.strip().splitlines()}
+    return surface | run_script(group, "running", LATER_COMMANDS)
 
 
 def _answer(port: int, user: str, method: str, path: str, body: str = "") -> list[str]:

@@ -72,7 +72,7 @@ def check_audit(auditor: Deployment, day: str, keys: str) -> None:
     assert code == 0, output + errors
     recorded = json.loads((auditor.home / "audit" / day / "report.json").read_text())
     current = json.loads((auditor.home / "new" / day / "report.json").read_text())
-    assert current["coverage"]["counted"] == 0
+    assert current["coverage"]["counted"] == recorded.get("coverage", {}).get("counted", 0)  # stations count from 0.6.0
     assert current["coverage"]["inferred"]["mismatch"] == 0
     messages = parquet.read_table(auditor.home / "audit" / day / "tables" / "messages.parquet").to_pylist()
     wait_us = max(message["wall"] - message["hlc"] for message in messages)

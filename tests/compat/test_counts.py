@@ -12,18 +12,17 @@ from roamcast.middleware.model.delivery_log import ACK, BODY_LOST, LOSSY, RETIRE
 from roamcast.mss_station.log.files import segment_path, segments
 from roamcast.transport.segment.reader import read_segment
 from tests.compat import counted_night
-from tests.compat.conftest import latest_in_ci
 from tests.compat.counted_night import TEXTS, Night
 from tests.compat.deployment import Deployment
 from tests.compat.kotlin import devices as kotlin
-from tests.compat.releases import NEXT_DAY, RECORDED_AT, RELEASES, SINCE_0_3, SINCE_0_4, V0_5, Release
+from tests.compat.releases import LATEST, NEXT_DAY, RECORDED_AT, V0_5
+from tests.compat.relocation import start_relocated
 from tests.compat.typescript import devices as typescript
 from tests.compat.typescript.package import unpack_package
 from tests.compat.unfinished_work import start_relay
-from tests.support.station_patches import OMITTED, announce_removals, keep_events_in_tail, omit_from_frames
+from tests.support.station_patches import OMITTED, announce_removals, omit_from_frames
 
-CodeOf = Callable[[Release], Path]
-AGENTS = {"python": RELEASES, "typescript": SINCE_0_3, "kotlin": SINCE_0_4}
+LANGUAGES = ("python", "typescript", "kotlin")
 
 
 @contextmanager
@@ -35,13 +34,13 @@ def python_subscriber(group: Deployment, name: str, code: Path) -> Iterator[Call
 
 
 @contextmanager
-def relayed_subscriber(group: Deployment, name: str, release: Release, relay: str) -> Iterator[Callable[[], list[str]]]:
+def relayed_subscriber(group: Deployment, name: str, relay: str) -> Iterator[Callable[[], list[str]]]:
     """Do the same for the TypeScript or Kotlin agent, according to the host's name."""
     code = group.home / f"code-of-{name}"
-    if name.startswith("kotlin"):
-        device = kotlin.opened(group, relay, sorted(release.unpack("kotlin-classes", code).iterdir()), name)
+    if name == "kotlin":
+        device = kotlin.opened(group, relay, sorted(LATEST.unpack("kotlin-classes", code).iterdir()), name)
     else:
-        device = typescript.opened(group, relay, unpack_package(release, code), name)
+        device = typescript.opened(group, relay, unpack_package(code), name)
 
     def read() -> list[str]:
         texts = host.bodies_through(TEXTS[-1])
@@ -54,28 +53,27 @@ def relayed_subscriber(group: Deployment, name: str, release: Release, relay: st
 
 
 @pytest.mark.long
-def test_an_omission_is_found_with_every_released_agent(code_of: CodeOf, tmp_path: Path) -> None:
-    hosts = {f"{language}-{release}": release for language, releases in AGENTS.items() for release in releases}
-    expected = {name: ["m1", "m2", "m4", "m5"] for name in hosts}
+def test_an_omission_is_found_with_every_released_agent(released_code: Path, tmp_path: Path) -> None:
+    expected = {name: ["m1", "m2", "m4", "m5"] for name in LANGUAGES}
     with Deployment(tmp_path, clock=RECORDED_AT, patch=omit_from_frames) as group, ExitStack() as stack:
-        group.create_group("ada", *hosts, stations=["north"])
+        group.create_group("ada", *LANGUAGES, stations=["north"])
         relay = start_relay(group)
         readers = {
             name: stack.enter_context(
-                python_subscriber(group, name, code_of(release))
-                if name.startswith("python")
-                else relayed_subscriber(group, name, release, relay)
+                python_subscriber(group, name, released_code)
+                if name == "python"
+                else relayed_subscriber(group, name, relay)
             )
-            for name, release in hosts.items()
+            for name in LANGUAGES
         }
         counted_night.send(group, "broadcast", topic="weather")
         assert {name: read() for name, read in readers.items()} == expected
-        counted_night.wait_acknowledged(group, *hosts)
+        counted_night.wait_acknowledged(group, *LANGUAGES)
         group.stop("north")
     night = counted_night.audit(tmp_path)
     assert night.code == 1, night.output
-    assert night.findings() == [("not_sent", name, night.id_of(OMITTED)) for name in sorted(hosts)]
-    assert {name: night.delivered_to(name) for name in hosts} == expected
+    assert night.findings() == [("not_sent", name, night.id_of(OMITTED)) for name in sorted(LANGUAGES)]
+    assert {name: night.delivered_to(name) for name in LANGUAGES} == expected
 
 
 def has_logged(station: Path, event: str) -> bool:
@@ -84,26 +82,15 @@ def has_logged(station: Path, event: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def upgraded(code_of: CodeOf, tmp_path_factory: pytest.TempPathFactory) -> Night:
-    """The night of a station that was killed while only its store had the `ack` events, and then upgraded.
+def upgraded(tmp_path_factory: pytest.TempPathFactory) -> Night:
+    """The night of a station of 0.5.0 that was killed while only its store had the `ack` events, and then upgraded.
 
-    bob reads the messages before the upgrade, and cy after it. The log also has the events that 0.5.0 does not know.
+    bob reads the messages before the upgrade, and cy after it. The log also has the events about removed stations.
     """
-    home = tmp_path_factory.mktemp("upgrade")
-    with Deployment(home, code_of(V0_5), RECORDED_AT, patch=keep_events_in_tail) as released:
-        released.create_group("ada", "bob", "cy", stations=["north"])
-        counted_night.subscribe(released, "bob")
-        counted_night.subscribe(released, "cy")
-        counted_night.wait_acknowledged(released, "cy")
-        released.call("invoke", "cy", "close")
-        counted_night.send(released, "broadcast", topic="weather")
-        assert counted_night.read(released, "bob") == TEXTS
-        counted_night.wait_acknowledged(released, "bob")
-        released.call("submit", "bob", "send", "ada", b"this commit stores the last acknowledgement")
-        released.kill("north")
+    home = V0_5.unpack("log-tail", tmp_path_factory.mktemp("upgrade"))
     assert not has_logged(home / "north", ACK)
     with Deployment(home, clock=RECORDED_AT.replace(hour=13), patch=announce_removals) as current:
-        current.start("north")
+        start_relocated(current)
         current.attach("cy", "north")
         assert counted_night.read(current, "cy") == TEXTS
         counted_night.wait_acknowledged(current, "cy")
@@ -120,11 +107,10 @@ def test_an_upgrade_keeps_the_acknowledgements_in_the_log_tail(upgraded: Night) 
     assert upgraded.report["coverage"]["counted"] == len(TEXTS)
 
 
-@latest_in_ci(*RELEASES)
-def test_a_released_audit_reads_a_log_with_counts(release: Release, upgraded: Night, tmp_path: Path) -> None:
-    code = release.unpack("audit-source", release.unpack("source", tmp_path))
+def test_a_released_audit_reads_a_log_with_counts(upgraded: Night, tmp_path: Path) -> None:
+    code = LATEST.unpack("audit-source", LATEST.unpack("source", tmp_path))
     with Deployment(upgraded.out.parent, code, NEXT_DAY) as auditor:
-        released = counted_night.run_audit(auditor, f"audit-{release}")
+        released = counted_night.run_audit(auditor, "released-audit")
     assert released.code == upgraded.code, released.output
     assert released.report["verdict"] == upgraded.report["verdict"]
     assert released.report["counts"]["deliveries"] == upgraded.report["counts"]["deliveries"]

@@ -3,18 +3,51 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from roamcast.middleware.model.host_state import pack_state, unpack_state
+from roamcast.mh_agent.probe import read_state
+from roamcast.middleware.mobile_host.state import Token
+from roamcast.middleware.model.host_state import Stage, pack_state, unpack_state
+from roamcast.mss_station.store import Store, verify_store
+from roamcast.mss_station.store.schema import SCHEMA_VERSION
 from roamcast.mss_station.system.datadir import PeersSeen
-from tests.compat import accounts, failover_group, forgotten_hosts, holds, incomplete_stations, replaced_devices
+from tests.compat import (
+    accounts,
+    failover_group,
+    forgotten_hosts,
+    holds,
+    incomplete_stations,
+    migration_faults,
+    replaced_devices,
+    unspooled_group,
+)
 from tests.compat.conftest import latest_in_ci, only
-from tests.compat.deployment import Deployment, endpoint_options
+from tests.compat.deployment import Deployment, endpoint_options, wait
 from tests.compat.interrupted_group import EXPECTED, LARGE, resume
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_1, V0_2, Release
-from tests.compat.relocation import relocate, start_relocated
+from tests.compat.releases import NEXT_DAY, RELEASES, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_1, V0_2, V0_6, Release
+from tests.compat.relocation import STATE_MAGIC, relocate, start_relocated
+from tests.unit.mss_station.store.older_stores import owner, query
+
+
+def store_format(directory: Path) -> int:
+    return int.from_bytes((directory / "station.db").read_bytes()[60:64])
+
+
+@pytest.mark.quick
+def test_every_earlier_store_format_is_recorded_and_opens(tmp_path: Path) -> None:
+    archives = [(V0_1, f"store-{version}") for version in (1, 2, 3)] + [(V0_6, "store-8")]
+    formats = set()
+    for release, name in [*archives, *((release, "group") for release in RELEASES)]:
+        north = release.unpack(name, tmp_path / f"{release}-{name}") / "north"
+        formats.add(store_format(north))
+        with Store.open(north, owner(north), durability="process") as store:
+            assert store.load().hosts
+        assert store_format(north) == SCHEMA_VERSION
+        verify_store(north)
+    assert formats >= set(range(1, SCHEMA_VERSION))
 
 
 @pytest.mark.long
@@ -49,6 +82,53 @@ def test_a_failover_group_continues(release: Release, tmp_path: Path) -> None:
         group.start("west")
         group.stop(*failover_group.STATIONS, "west")
         group.audit(*failover_group.STATIONS, "west")
+
+
+@pytest.mark.long
+def test_a_group_of_store_format_8_continues(tmp_path: Path) -> None:
+    assert store_format(V0_6.unpack("store-8", tmp_path) / "north") == 8
+    with Deployment(tmp_path, clock=NEXT_DAY) as group:
+        assert failover_group.resume(group) == failover_group.EXPECTED
+        group.stop(*failover_group.STATIONS)
+        group.audit(*failover_group.STATIONS)
+
+
+def test_entries_that_only_the_log_of_format_4_has_arrive(tmp_path: Path) -> None:
+    with Deployment(V0_1.unpack("unspooled", tmp_path), clock=NEXT_DAY) as group:
+        assert unspooled_group.resume(group) == unspooled_group.EXPECTED
+
+
+@pytest.mark.long("migrated_floor_too_high", "subscriptions_not_migrated")
+@pytest.mark.parametrize("fault", migration_faults.FAULTS, ids=lambda fault: fault.__name__)
+def test_a_fault_in_the_migration_from_format_4_loses_messages(fault: Callable[[], None], tmp_path: Path) -> None:
+    """The same store delivers everything without the fault, in the test above."""
+    with Deployment(V0_1.unpack("unspooled", tmp_path), clock=NEXT_DAY, patch=fault) as group:
+        received = unspooled_group.resume(group)
+    assert any(set(events) - set(received[host]) for host, events in unspooled_group.EXPECTED.items())
+
+
+@pytest.mark.long
+def test_a_new_device_reads_a_spool_of_format_4_and_then_fails_over(tmp_path: Path) -> None:
+    def token_of_bob() -> Token:
+        return read_state((tmp_path / "bob.state").read_bytes().removeprefix(STATE_MAGIC)).token
+
+    def stage_of_bob() -> Stage:
+        _ada, (bob,), *_ = query(tmp_path / "north", "SELECT content FROM host_state ORDER BY number")
+        return unpack_state(bob).stage
+
+    (V0_1.unpack("group", tmp_path) / "bob.state").unlink()
+    with Deployment(tmp_path, clock=NEXT_DAY) as group:
+        start_relocated(group)
+        wait(lambda: stage_of_bob() is Stage.SPOOLED, "north has published bob's record")
+        group.attach("bob", "north")
+        group.call("submit", "bob", "send", "bob", b"end")
+        events = group.receive_until("bob", b"end")
+        assert events[0] == ("StateLost",) and ("mail", "ada", b"bob" + LARGE) in events
+        assert group.call("next_fields", "bob", timeout_s=0) is None  # acknowledges the last message
+        wait(lambda: token_of_bob().acked, "bob has a resume token")
+        group.kill("north")
+        group.call("submit", "bob", "send", "bob", b"again")
+        assert group.receive_until("bob", b"again") == []
 
 
 @latest_in_ci(*SINCE_0_4)
@@ -113,7 +193,7 @@ def test_each_form_of_own_floor_keeps_its_meaning(release: Release, tmp_path: Pa
     assert [pack_state(state) for state in (bob, cyd, dee)] == list(stored.values())
 
 
-@pytest.mark.long("0.3.0", "0.4.0")  # the store of 0.2.0 passes through the same migrations
+@pytest.mark.long("0.3.0", "0.4.0", "0.5.0")  # the store of 0.2.0 passes through the same migrations
 @only(V0_2, *SINCE_0_3)
 def test_a_backup_is_restored(release: Release, tmp_path: Path) -> None:
     release.unpack("group", tmp_path)
@@ -143,8 +223,7 @@ def test_peers_seen_is_read(release: Release, tmp_path: Path) -> None:
 @pytest.mark.parametrize("version", [1, 2, 3])
 def test_an_older_store_is_migrated(version: int, tmp_path: Path) -> None:
     relocate(V0_1.unpack(f"store-{version}", tmp_path))
-    user_version = int.from_bytes((tmp_path / "north/station.db").read_bytes()[60:64])
-    assert user_version == version
+    assert store_format(tmp_path / "north") == version
     with Deployment(tmp_path, clock=NEXT_DAY) as group:
         group.start("north")
         group.attach("ada", "north")

@@ -1,6 +1,6 @@
 """An application that sends and receives without pause, and the judgement of what such applications saw.
 
-It runs in the process of a `Driver`, with the agent of any release that has topics and `Receipt.wait`.
+It runs in the process of a `Driver`, with the released agent.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LARGE_BYTES = 40_000
 
 @dataclass
 class History:
-    """The history of one host's application. It is carried over when the host's agent is replaced."""
+    """The history of one host's application."""
 
     sent: list[str] = field(default_factory=list)
     """The audience of each message: a host, `TOPIC` or `EVERYBODY`. Messages are numbered from 1."""

@@ -2,7 +2,7 @@
 
 Each is subscribed to `weather` and to bob's presence. It has acknowledged `finished` while offline, so that only its
 store knows this, and has not acknowledged `given`. One message was refused, and three wait in its outbox.
-With `is_keyed`, the body of each message is also its idempotency key.
+From 0.4.0 on, the body of each message is also its idempotency key.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.compat.deployment import Deployment
+from tests.compat.deployment import FAILOVER, Deployment
 from tests.compat.releases import RECORDED_AT
 from tests.conformance.host import Host, Json
 
@@ -33,7 +33,7 @@ def start_relay(group: Deployment, name: str = "relay") -> str:
 @contextmanager
 def new_group(group: Deployment, hosts: Collection[str]) -> Iterator[str]:
     """Run a group for these hosts, and yield its relay. At the end, leave them a topic message."""
-    group.create_group("ada", "bob", *hosts, *map(peer_of, hosts), stations=("north",), failover=True)
+    group.create_group("ada", "bob", *hosts, *map(peer_of, hosts), stations=("north",), settings=FAILOVER)
     group.admin("config set north settings/presence on")
     relay = start_relay(group)
     for name in ("ada", "bob"):
@@ -43,11 +43,11 @@ def new_group(group: Deployment, hosts: Collection[str]) -> Iterator[str]:
     group.stop("relay", "north")
 
 
-def leave(group: Deployment, host: Host, is_keyed: bool) -> None:
+def leave(group: Deployment, host: Host) -> None:
     """Bring a new agent into the recorded state."""
 
     def send(to: str, body: str, **options: object) -> Json:
-        return host.send(to, body, **options, **({"idempotency_key": body} if is_keyed else {}))
+        return host.send(to, body, idempotency_key=body, **options)
 
     peer = peer_of(host.name)
     for topic in ("weather", "$presence/bob"):

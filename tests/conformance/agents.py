@@ -14,15 +14,17 @@ from tests.conformance.processes import Command, PythonAdapter
 from tests.conformance.tabs import Browser
 from tests.support import jvm, kotlin
 from tests.support.bundles import bundle, node_command
-from tests.support.node_packages import made_once, node_example
+from tests.support.node_packages import made_once
 from tests.typescript import built
 
 ADAPTERS = Path(__file__).with_name("adapters")
 FEATURES = {
-    *("failover", "fragments", "headers", "keys", "live", "lock", "presence", "receipts", "suspend", "topics", "ttl"),
-    *("wildcards", "hold", "idempotency", "ping-idle", "drain"),
+    *("drain", "hold", "idempotency", "keys", "live", "lock", "ping-idle", "presence", "receipts", "suspend", "topics"),
 }
-"""All that a complete agent offers. `relay` and `lock-wait` describe an agent, and add nothing to it."""
+"""The optional parts of an agent's interface. The host link has none.
+
+`relay` and `lock-wait` describe an agent, and add nothing to it.
+"""
 OWN_AGENTS = {
     "python": FEATURES,
     "python-relay": FEATURES | {"relay"},
@@ -30,7 +32,6 @@ OWN_AGENTS = {
     "chromium": FEATURES | {"relay", "lock-wait"},
     "kotlin": FEATURES,
     "kotlin-relay": FEATURES | {"relay"},
-    "node-example": {"hold"},
 }
 """The features that each must declare, so that no test is skipped by mistake."""
 
@@ -64,7 +65,5 @@ def launcher_of(agent: str, folders: pytest.TempPathFactory) -> Iterator[Launche
                 yield browser
         case "kotlin" | "kotlin-relay":
             yield in_jvm("direct" if agent == "kotlin" else "relay")
-        case "node-example":
-            yield Command(*node_command(), ADAPTERS / "node_example.mjs", node_example(folders))
         case _:
             yield Command(*shlex.split(agent))

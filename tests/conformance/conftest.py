@@ -16,7 +16,7 @@ from tests.conformance.scene import Scene, new_group
 from tests.conformance.scripted.script import Script
 
 USUALLY_IN_CI = ("python", "node")
-"""The others share most code with these, are examples or start slowly. The mark `in_ci` chooses others for a test."""
+"""The others share most code with these, or start slowly. The mark `in_ci` chooses others for a test."""
 IN_QUICK_TIER = ("python", "python-relay", "node")
 NEED_MAVEN = ("kotlin", "kotlin-relay")
 
@@ -53,7 +53,7 @@ def tier_marks(test, agent):
 
 
 def pytest_collection_modifyitems(config, items):
-    """With `--agent`, leave out the tests of the suite itself and of the Node.js example's command."""
+    """With `--agent`, leave out the tests of the suite itself."""
     if config.getoption("--agent"):
         others = [item for item in items if "agent" not in item.fixturenames]
         config.hook.pytest_deselected(items=others)

@@ -22,7 +22,7 @@ def test_messages_travel_both_ways(scene, agent):
         (host.name, b"to all", False),
     ]
     for body in bodies[:3] + bodies[4:]:
-        peer.send(host.name, body, headers={"ignored": "by host link 1.1"})
+        peer.send(host.name, body, headers={"with": "a header"})
     peer.broadcast("bye")
     expected = [body.decode(errors="surrogateescape") for body in bodies[:3] + bodies[4:]]
     assert host.bodies_through("bye") == ["to all", *expected, "bye"]
@@ -45,7 +45,7 @@ def test_bad_messages_are_reported_and_do_not_stop_the_others(scene):
     assert host.receipt(first)["state"] == "stored"
 
 
-@pytest.mark.in_ci("python", "node", "kotlin", "node-example")
+@pytest.mark.in_ci("python", "node", "kotlin")
 def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     for turn, station in enumerate(["s2", "s1", "s2", "s1"]):

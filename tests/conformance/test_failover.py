@@ -1,4 +1,4 @@
-"""Three stations with failover: causal order between hosts of different agents, and a dead station."""
+"""Three stations: causal order between hosts of different agents, and a dead station."""
 
 import pytest
 
@@ -9,7 +9,7 @@ pytestmark = pytest.mark.in_ci("python", "node", "kotlin")
 
 @pytest.fixture(scope="module")
 def shared():
-    with new_group(3, failover="on") as group:
+    with new_group(3) as group:
         yield group
 
 
@@ -33,7 +33,6 @@ def test_a_chain_of_answers_keeps_its_order_at_every_host(scene):
     assert seen == near.bodies_through(chain[-1]) == far.bodies_through(chain[-1]) == chain
 
 
-@pytest.mark.needs("failover")
 def test_a_host_carries_on_while_its_station_is_dead(scene):
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_all(peer, host, texts("down", 0, 10))
@@ -56,7 +55,7 @@ def test_a_host_carries_on_while_its_station_is_dead(scene):
     assert (host.bodies_through("end"), read_through(peer, "end")) == ([*texts("down", 0, 20), "end"], ["end"])
 
 
-@pytest.mark.needs("failover", "topics")
+@pytest.mark.needs("topics")
 def test_a_new_process_resumes_at_another_station_with_its_subscription(scene):
     topic, peer, host = scene.topic(), scene.peer(), scene.host(acknowledge="manual")
     host.call("subscribe", topic=topic)
@@ -101,23 +100,3 @@ def test_a_sender_leaves_a_silent_station(scene):
     scene.group.restore()
     host.send(peer, "end")
     assert read_through(peer, "end") == ["up", "end"]
-
-
-@pytest.mark.long
-def test_turning_failover_on_repeats_no_unacknowledged_message(scene):
-    def set_failover(value):
-        scene.group.admin.settings.set("failover", value)
-        scene.group.sync()
-
-    scene.callback(set_failover, "on")
-    set_failover("off")
-    peer, host = scene.peer(), scene.host(acknowledge="manual")
-    send_all(peer, host, texts("down", 0, 5))
-    host.bodies_through("down4")
-    set_failover("on")
-    host.settle_at("s2")
-    host.settle_at("s3")
-    host.ack()
-    host.settle_at("s1")
-    peer.send(host.name, "end")
-    assert host.bodies_through("end") == [*texts("down", 0, 5), "end"]

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture(scope="module")
 def shared():
-    with new_group(3, failover="on") as group:
+    with new_group(3) as group:
         yield group
 
 

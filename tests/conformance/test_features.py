@@ -87,7 +87,7 @@ def test_permissions_refuse_and_end_subscriptions(scene):
     assert [event["state"] for event in host.events("subscription")] == ["refused", "subscribed", "ended"]
 
 
-@pytest.mark.needs("wildcards")
+@pytest.mark.needs("topics")
 def test_a_wildcard_brings_each_retained_message_once_across_a_kill(scene):
     family, host = scene.topic(".<host>"), scene.host(acknowledge="manual")
     peers = [scene.peer("s1") for _ in range(3)]
@@ -127,7 +127,6 @@ def test_presence_is_reported_in_both_directions(scene):
     assert not host.events("message")
 
 
-@pytest.mark.needs("headers")
 def test_headers_and_replies_survive_a_kill(scene):
     peer, host = scene.peer(), scene.host()
     request = peer.send(host.name, "question", headers=HEADERS)
@@ -147,7 +146,6 @@ def test_headers_and_replies_survive_a_kill(scene):
     assert (thanks["body"].encode(errors="surrogateescape"), thanks["headers"]) == (b"\xc1\x9eRC\xf7h\x0b\xd4", {})
 
 
-@pytest.mark.needs("ttl")
 def test_expired_messages_are_neither_sent_nor_delivered(scene):
     peer, host = scene.peer(), scene.host()
     scene.cut(host)

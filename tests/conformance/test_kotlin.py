@@ -16,7 +16,7 @@ from tests.support.relays import RelayProcess
 @pytest.fixture(scope="module")
 def shared():
     need_tools()
-    with new_group(3, failover="on") as group:
+    with new_group(3) as group:
         yield group
 
 

@@ -43,7 +43,9 @@ def test_a_host_outlives_a_retired_and_a_lost_station(scene, group):
     assert host.station == "s3"
     peer.send(host.name, "down2")
     assert host.bodies_through("down2") == texts("down", 0, 3)
-    assert isinstance(peer.receive(TIMEOUT_S), Discontinuity)
-    assert read_through(peer, "up1") == ["up1"]
-    assert [host.receipt(each)["state"] for each in sent] == ["stored", "unknown", "stored"]
-    assert len(host.events("discontinuity")) == 1, "one copy was in force"
+    # The host may fail over before the loss is declared, so the notice has no fixed place among its messages.
+    events = [peer.receive(TIMEOUT_S) for _ in range(3)]
+    assert [event.text for event in events if not isinstance(event, Discontinuity)] == ["in transit", "up1"]
+    assert [host.receipt(each)["state"] for each in sent] == ["stored"] * 3
+    host.expect("discontinuity")
+    assert len(host.events("discontinuity")) == 1, "the lost station of a pair may have gone on with one copy"

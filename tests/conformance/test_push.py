@@ -257,7 +257,6 @@ def test_a_push_keeps_the_connection_while_the_handler_is_busy(scene):
 
 
 @pytest.mark.long
-@pytest.mark.needs("fragments")
 @pytest.mark.parametrize("direction", ["down", "up"])
 def test_pushes_do_not_disturb_a_long_transfer_on_a_narrow_link(scene, seed, direction):
     """The first fragment shows after 2.7 s. A relay passes it down in two messages, each as large as a fragment."""

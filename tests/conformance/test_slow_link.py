@@ -8,7 +8,6 @@ from examples.support.link_profiles import WORST_CASE
 from tests.conformance.scene import next_message
 
 
-@pytest.mark.needs("fragments")
 @pytest.mark.in_ci("node")
 def test_messages_that_outlast_the_timeouts_cross_without_a_reconnect(scene, seed):
     """Each takes 16 s. The host also attaches over this link."""

@@ -4,7 +4,7 @@ Each seed flips one used bit of `station.db`: in a table, an index, the schema o
 finds the tables in the file, and a test fails if a new one has no rows.
 
 The store has direct, topic and family backlogs, retained messages and station mail. It belongs to a lone station or,
-for every fourth seed, to one of three with failover. After the flip, hosts return and send, and the station archives,
+for every fourth seed, to one of three. After the flip, hosts return and send, and the station archives,
 trims and restarts. Stations and agents take turns in one thread on a virtual clock, and half of the seeds omit the
 start-up check of the backlog, as a large store does. With `--processes`, the stations are ordinary processes instead,
 and the run does not wait for archiving.

@@ -48,14 +48,13 @@ class Sample:
 
 
 def build(home: Path, stations: int, fill: Callable[[SteppedStage], None] = stories.fill) -> None:
-    """Create a sample. `stories.fill` removes one of the stations. More than two stations have failover.
+    """Create a sample. `stories.fill` removes one of the stations.
 
     The files are copied while the victim runs, as after a crash, because a clean stop would empty `log_tail`.
     """
-    settings = {**SETTINGS, "failover": stations > 2}
     with (
         virtual_time(Clock().wall() - AGE) as clock,
-        closing(LocalGroup(stations, topics=stories.TOPICS, settings=settings, proxies=False)) as group,
+        closing(LocalGroup(stations, topics=stories.TOPICS, settings=SETTINGS, proxies=False)) as group,
         closing(SteppedStage(group.directory, clock)) as stage,
     ):
         group.enrol(stories.HOSTS, VICTIM)

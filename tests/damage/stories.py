@@ -12,6 +12,7 @@ from random import Random
 from roamcast.middleware.model.config_records import PutFound
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import UNREVIEWED, PutReservation, PutTopicDrafts, PutUnexplained
+from roamcast.middleware.simulator.nodes.stored_forms import StoredForms
 from roamcast.mss_station.errors import RetirementDone
 from tests.damage.actions import attach, commands, read_mail, read_until, send_mail, store
 from tests.damage.stages import VICTIM, Stage, SteppedStage
@@ -29,9 +30,11 @@ POSITIONS = [b"old %d" % number for number in range(450)]
 
 def fill(stage: SteppedStage) -> None:
     """Leave messages for `bob`, `cy` and `dee` in the victim's backlog and log, and mail in its inbox."""
-    is_group = stage.stations[VICTIM].engine.settings.failover
+    is_group = len(stage.stations) > 2
     send_mail(stage, VICTIM, VICTIM, b"taken")
     read_mail(stage, VICTIM, b"taken")
+    if not is_group:  # without a token, it could not leave a damaged victim
+        _withhold_token(stage, "cy")
     for host in HOSTS:
         attach(stage, host, VICTIM)
     _subscribe(stage)
@@ -51,6 +54,14 @@ def fill(stage: SteppedStage) -> None:
     _plant_rare_rows(stage)
 
 
+def _withhold_token(stage: SteppedStage, host: str) -> None:
+    """Leave a host without a resume token until the stations restart, like one that has slept through an upgrade."""
+    for station in stage.stations.values():
+        core = station.engine.core
+        numbers = {number for number in core.station.hosts if core.station.name_of(number) == host}
+        StoredForms(header_bytes=0, strips_for_all=False, tokenless=numbers).withhold_tokens(core)
+
+
 def _subscribe(stage: SteppedStage) -> None:
     ada, bob, cy, _ = map(stage.agents.get, HOSTS)
     store(stage, bob.subscribe("news"), bob.subscribe("pos.*"))
@@ -61,7 +72,7 @@ def _subscribe(stage: SteppedStage) -> None:
 
 
 def _hand_off(stage: SteppedStage) -> None:
-    """Move `cy` to the victim amid a subscription. Without failover, its unacknowledged events form a spool."""
+    """Move `cy` to the victim amid a subscription. If it has no token, its unacknowledged events form a spool."""
     attach(stage, "cy", "s2")
     stage.idle.add("cy")
     store(stage, *stage.agents["ada"].send_many("cy", SPOOLED))

@@ -82,8 +82,7 @@ def test_a_command_with_two_spellings_has_one_entry():
     assert "### mss-station hosts enrol\n" in sections and "| `--enrol NAME...` |" in sections
     assert "| `mss-station hosts enroll` | [`mss-station hosts enrol`]" in spellings
     assert "| `--enroll` | `--enrol` of [`mss-station dev`]" in spellings
-    assert "`mss-station message` | [`mss-station mail send`]" in spellings
-    assert "### mss-station hosts enroll" not in page and "### mss-station message" not in page
+    assert "### mss-station hosts enroll" not in page
 
 
 def test_a_shared_argument_is_described_once():

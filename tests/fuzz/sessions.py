@@ -104,7 +104,7 @@ class FaultyHost:
         self.net, self.rng, self.number = net, rng, number
         self.core = self
         self.channel = self.sent = self.epoch = 0
-        self.hello = hf.Hello(hf.VERSION_1_7, self.name, 1, False, 0, 1, 0, 0, 1, 240)
+        self.hello = hf.Hello(hf.PROTOCOL_VERSION, self.name, 1, False, 0, 1, 0, 0, 1, 240)
         """The next HELLO that would be true, but for its epoch."""
         self.earlier = [self.hello]
         self.sessions = 0
@@ -158,7 +158,7 @@ class FaultyHost:
             self.hang_up()
             self.channel = self.net.connect(self, rng.choice(list(self.net.cores)))
         self.epoch += 1
-        hello = replace(self.hello, epoch=self.epoch, version=(1, rng.choice((7, 7, rng.randrange(9)))))
+        hello = replace(self.hello, epoch=self.epoch, version=(1, rng.choice((*[7] * 9, rng.randrange(9)))))
         if rng.random() < self._lies:
             name = rng.choice(("first_unacked", "first_unacked", "cursor", "last_epoch", "unchanged_from"))
             hello = replace(hello, **{name: rng.choice((0, INT64_MAX, rng.choice(EDGES)))})
@@ -203,7 +203,8 @@ def run(seed: int, home: Path, steps: int = 300) -> int:
             Store.create(directory, identity := StationIdentity(f"s{slot}", slot, 1))
             stores[slot] = stack.enter_context(Store.open(directory, identity, durability="process"))
         quotas = rng.choice(({}, {"sender_rate": 5, "sender_backlog_max": 100_000}, {"window_entries": 4}))
-        net = CheckedGroup(stores, failover=rng.random() < 0.7, takeovers_max=50, **EXPIRY, **quotas)
+        tokenless = rng.choice(("", "", "eve", "eve ann bob"))
+        net = CheckedGroup(stores, tokenless=tokenless, takeovers_max=50, **EXPIRY, **quotas)
         ann, bob = net.attach(ann=1, bob=min(2, len(stores)))
         bob.subscribe()
         eve = net.hosts["eve"] = FaultyHost(net, rng, net.enrol("eve").number)

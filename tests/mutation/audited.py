@@ -1,6 +1,6 @@
 """The audit as a judge of the station's mutants: ``python -m tests.mutation.audited [NAME...]``.
 
-For each mutant, with failover off and on, this searches for a simulator run in which an application receives something
+For each mutant, this searches for a simulator run in which an application receives something
 wrong. The audit of that run must find a violation, or its verdict must state the evidence that it lacked.
 """
 
@@ -34,7 +34,7 @@ from tests.unit.analytics.simulated_journals import journaled, names
 NOT_IN_A_STATION = ("mobile_host", "simulator")
 WITHOUT_HOSTS = ("lan_update", "causal_unicast")
 """The packages whose mutants cannot change what a host receives."""
-WITHOUT_FAILOVER = ("topics", "group", "mixed-live", "mixed", "composite")
+SEARCHED = ("topics", "failover", "group", "upgrade", "mixed-live", "mixed", "composite")
 
 NEEDS: tuple[tuple[str, Callable[[Options], object]], ...] = (
     (r"\blive\b|delta_causal", lambda options: options.live),
@@ -48,7 +48,7 @@ NEEDS: tuple[tuple[str, Callable[[Options], object]], ...] = (
     (r"drain|successor", lambda options: options.retired_count),
     (r"lost station|lost with", lambda options: options.lost_count),
     (r"membership", lambda options: options.added_count),
-    (r"\bbod(y|ies)\b", lambda options: options.lean_bytes),
+    (r"\bbod(y|ies)\b", lambda options: options.header_bytes),
     (r"incarnation|join", lambda options: options.wipes_count),
     (r"", lambda options: options.hosts > 2 and options.stations > 1 and not options.clusters),
 )
@@ -103,12 +103,11 @@ def station_mutants() -> list[str]:
     return [name for name, each in MUTANTS.items() if all(e.path.split("/")[1] not in others for e in each.edits)]
 
 
-def runs(mutant: str, failover: bool, count: int) -> Iterator[Run]:
+def runs(mutant: str, count: int) -> Iterator[Run]:
     """Yield the mutant's pinned runs, and then `count` others with the same options that have what it `NEEDS`."""
     kills = [kill for kill in KILLS if kill.fault == mutant and kill.scenario in SCENARIOS]
-    yield from ((k.scenario, k.seed, k.options) for k in kills if (k.scenario == "failover") == failover)
-    pinned = [kill.scenario for kill in kills if kill.scenario != "failover"]
-    scenarios = itertools.cycle(["failover"] if failover else pinned or WITHOUT_FAILOVER)
+    yield from ((k.scenario, k.seed, k.options) for k in kills)
+    scenarios = itertools.cycle([kill.scenario for kill in kills] or SEARCHED)
     subject = f"{MUTANTS[mutant].edits[0].path} {MUTANTS[mutant].description}"
     suits = next(suits for pattern, suits in NEEDS if re.search(pattern, subject))
     others = ((next(scenarios), seed, kills[0].options if kills else {}) for seed in range(1, 1_000))
@@ -188,18 +187,17 @@ def main(argv: Sequence[str]) -> int:
     """Judge the mutants. Return 1 if the audit has missed one, and 0 otherwise."""
     parser = argparse.ArgumentParser(prog="python -m tests.mutation.audited", description="Audit mutants' logs.")
     parser.add_argument("mutants", metavar="NAME", nargs="*", help="default: all mutants of the station")
-    parser.add_argument("--count", type=int, default=8, help="seeds to try per mutant and mode (default: 8)")
+    parser.add_argument("--count", type=int, default=16, help="seeds to try per mutant (default: 16)")
     arguments = parser.parse_args(argv)
     if unknown := sorted(set(arguments.mutants) - MUTANTS.keys()):
         parser.error(f"no such mutant in tests/mutation/patches: {', '.join(unknown)}")
     totals: Counter[str] = Counter()
-    for mutant, failover in itertools.product(arguments.mutants or station_mutants(), (False, True)):
-        subject = f"{mutant}, failover {'on' if failover else 'off'}"
-        for run in runs(mutant, failover, arguments.count):
+    for mutant in arguments.mutants or station_mutants():
+        for run in runs(mutant, arguments.count):
             if found := harm(mutant, run):
                 judgement = judge(found)
                 totals[judgement.outcome] += 1
-                print(f"{subject}: {run[0]} {run[1]} breaks {found.rule!r}; {judgement.outcome}", *judgement.kinds)
+                print(f"{mutant}: {run[0]} {run[1]} breaks {found.rule!r}; {judgement.outcome}", *judgement.kinds)
                 print(f"  {found.witness}\n" * (judgement.outcome == MISSED), end="", flush=True)
                 break
         else:

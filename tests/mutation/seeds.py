@@ -12,20 +12,20 @@ from tests.mutation.runs import SINGLE_ITEM, Kill, Survivor
 
 NO_FAMILY = {"family": 0.0, "catch_up": 0}
 """Only ordinary topics are used, and a station starts with its whole configuration."""
-WHOLE = {**NO_FAMILY, "lean_bytes": 0}
-"""Every log entry travels with its body."""
-HEADER_ONLY = {"lean_bytes": 1, "lean_blind": True, "copies": 1}
+HEADER_ONLY = {"header_bytes": 1, "strips_for_all": True, "copies": 1}
 """Every body of a direct message must be pulled."""
-HOST_CRASHES = {**WHOLE, "kill_per_effect": 0.05}
-STATION_CRASHES = {**WHOLE, "crash_per_effect": 0.05, "one_by_one": True}
-ABSENCES = {**WHOLE, "naps_count": 8, "spool_grace": 10_000}
-HANDOFFS = {**WHOLE, "hops_count": 40}
-HANDOFF_STORM = {**WHOLE, "hops_count": 60, "storm": 0.7}
-REPLAYS = {**WHOLE, "old_agents": 1.0, "lazy": 1.0, "hops_count": 40, "crashes_count": 6, "failover_late": False}
-"""With failover, agents without a resume token move with unacknowledged messages, which stations must spool."""
-JOINS = {**WHOLE, "added_count": 6, "crash_per_effect": 0.03, "stations": 3}
+TOKENLESS = {**NO_FAMILY, "tokenless": 1.0, "upgrades": False, "header_bytes": 0}
+"""No host gets a resume token."""
+HOST_CRASHES = {**NO_FAMILY, "kill_per_effect": 0.05}
+STATION_CRASHES = {**NO_FAMILY, "crash_per_effect": 0.05, "one_by_one": True}
+ABSENCES = {**NO_FAMILY, "naps_count": 8, "spool_grace": 10_000}
+HANDOFFS = {**NO_FAMILY, "hops_count": 40}
+HANDOFF_STORM = {**NO_FAMILY, "hops_count": 60, "storm": 0.7}
+REPLAYS = {**TOKENLESS, "lazy": 1.0, "hops_count": 40, "crashes_count": 6}
+"""Hosts without a resume token move with unacknowledged messages, which stations must spool."""
+JOINS = {**NO_FAMILY, "added_count": 6, "crash_per_effect": 0.03, "stations": 3}
 DRAINS = {**HANDOFF_STORM, "radio_loss": 0.1, "stations": 3, "retired_count": 4, "lost_count": 0, "added_count": 2}
-FOUR_STATIONS = {**WHOLE, "stations": 4, "retired_count": 0, "added_count": 0, "wired_loss": 0.3}
+FOUR_STATIONS = {**NO_FAMILY, "stations": 4, "retired_count": 0, "added_count": 0, "wired_loss": 0.3}
 LOSSES = {**FOUR_STATIONS, **HANDOFF_STORM, "radio_loss": 0.1, "lost_count": 2}
 LATE_RESENDS = {
     "radio_delay": 1000,
@@ -85,82 +85,82 @@ TINY_DELTA = {"story": "plain", "delta": 8}
 
 KILLS = (
     # Causal delivery, custody and the agent.
-    Kill("no_sent", "mixed", 21, "state lost", WHOLE),
-    Kill("no_acked", "mixed", 19, "order", WHOLE),
-    Kill("no_spool", "mixed", 19, "logs do not drain", WHOLE),
-    Kill("save:open", "mixed", 19, "state lost", WHOLE),
-    Kill("prev_ignored", "mixed", 21, "order", WHOLE),
-    Kill("delivered_forgotten", "mixed", 16, "twice", WHOLE),
-    Kill("late_ack_lost", "mixed", 3, "twice", WHOLE),
-    Kill("base_newest", "mixed", 19, "rows differ", WHOLE),
-    Kill("number_late", "mixed", 1, "state lost", HOST_CRASHES),
-    Kill("cursor_late", "mixed", 1, "twice", HOST_CRASHES),
+    Kill("no_sent", "mixed", 21, "state lost", NO_FAMILY),
+    Kill("no_acked", "mixed", 19, "order", NO_FAMILY),
+    Kill("no_spool", "mixed", 19, "logs do not drain", NO_FAMILY),
+    Kill("save:open", "mixed", 3, "state lost", NO_FAMILY),
+    Kill("prev_ignored", "mixed", 1, "order", NO_FAMILY),
+    Kill("delivered_forgotten", "upgrade", 16, "twice", TOKENLESS),
+    Kill("late_ack_lost", "upgrade", 3, "twice", TOKENLESS),
+    Kill("base_newest", "mixed", 19, "rows differ", NO_FAMILY),
+    Kill("number_late", "mixed", 8, "lost", HOST_CRASHES),
+    Kill("cursor_late", "upgrade", 1, "twice", {**HOST_CRASHES, **TOKENLESS}),
     Kill("buffer_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
     Kill("claim_c_old", "mixed", 1, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
     Kill("token_given_ignored", "failover", 1, "order"),
     Kill("lifetime_ignored", "ttl", 14, "late"),
     Kill("expired_on_arrival", "ttl", 1, "stalled by an outage"),
     Kill("lifetime_restarts", "ttl", 22, "late", LATE_RESENDS),
-    Kill("sent_message_expires", "ttl", 6, "expired and delivered"),
-    Kill("hole", "mixed", 3, "order", HEADER_ONLY),
+    Kill("sent_message_expires", "ttl", 21, "expired wrongly"),
+    Kill("hole", "upgrade", 8, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
-    Kill("disk:PutRow", "mixed", 2, "false rollback", WHOLE),
-    Kill("late:PutRow", "mixed", 19, "rows differ", WHOLE),
-    Kill("disk:PlaceRow", "mixed", 2, "logs do not drain", WHOLE),
-    Kill("disk:PutRecord", "mixed", 19, "state lost", WHOLE),
-    Kill("disk:PutHostState", "mixed", 16, "order", WHOLE),
-    Kill("disk:DropRecord", "mixed", 1, "no quiescence", WHOLE),
-    Kill("disk:SpoolAdd", "failover", 1, "order", REPLAYS),
-    Kill("disk:PutHost", "mixed", 44, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
-    Kill("late:PlaceRow", "mixed", 1, "quiescence lost", {**WHOLE, "crashes_count": 10}),
-    Kill("split:PutRecord", "mixed", 19, "state lost", {**WHOLE, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("disk:PutRow", "mixed", 2, "false rollback", NO_FAMILY),
+    Kill("late:PutRow", "mixed", 15, "rows differ", NO_FAMILY),
+    Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
+    Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
+    Kill("disk:PutHostState", "mixed", 10, "order", NO_FAMILY),
+    Kill("disk:DropRecord", "mixed", 1, "no quiescence", NO_FAMILY),
+    Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
+    Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
+    Kill("late:PlaceRow", "mixed", 1, "false rollback", {**NO_FAMILY, "crashes_count": 10}),
+    Kill("split:PutRecord", "upgrade", 56, "no quiescence", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
-    Kill("agent-disk:Queued", "mixed", 19, "order", WHOLE),
-    Kill("agent-late:Queued", "mixed", 19, "order", WHOLE),
-    Kill("agent-disk:Sent", "mixed", 6, "state lost", WHOLE),
-    Kill("agent-disk:Acked", "mixed", 21, "state lost", WHOLE),
-    Kill("agent-late:Acked", "mixed", 21, "state lost", WHOLE),
-    Kill("agent-disk:NewIncarnation", "mixed", 6, "twice", WHOLE),
-    Kill("agent-disk:Welcomed", "few", 6, "state lost", WHOLE),
-    Kill("agent-late:Sent", "mixed", 1, "state lost", {**HOST_CRASHES, "hops_count": 60}),
-    Kill("agent-late:Welcomed", "few", 1, "state lost", {**HOST_CRASHES, "hops_count": 60}),
-    Kill("agent-disk:LateAck", "mixed", 1, "twice", {**HANDOFFS, "lazy": 1.0, "kill_per_effect": 0.02}),
+    Kill("agent-disk:Queued", "mixed", 19, "order", NO_FAMILY),
+    Kill("agent-late:Queued", "mixed", 19, "order", NO_FAMILY),
+    Kill("agent-disk:Sent", "mixed", 9, "state lost", NO_FAMILY),
+    Kill("agent-disk:Acked", "mixed", 6, "state lost", NO_FAMILY),
+    Kill("agent-late:Acked", "mixed", 14, "state lost", NO_FAMILY),
+    Kill("agent-disk:NewIncarnation", "mixed", 5, "twice", NO_FAMILY),
+    Kill("agent-disk:Welcomed", "few", 6, "lost", NO_FAMILY),
+    Kill("agent-late:Sent", "mixed", 6, "state lost", {**HOST_CRASHES, "hops_count": 60}),
+    Kill("agent-late:Welcomed", "few", 3, "state lost", {**HOST_CRASHES, "hops_count": 60}),
+    Kill("agent-disk:LateAck", "upgrade", 1, "twice", {**HANDOFFS, **TOKENLESS, "lazy": 1.0, "kill_per_effect": 0.02}),
     # Subscriptions, retained messages and presence.
-    Kill("no_subs", "topics", 1, "order", WHOLE),
-    Kill("sub_local", "topics", 6, "not subscribed", WHOLE),
-    Kill("ckpt_no_subs", "topics", 3, "no quiescence", WHOLE),
-    Kill("ret_always", "topics", 9, "order", WHOLE),
-    Kill("ret_last", "topics", 28, "no quiescence", WHOLE),
-    Kill("no_notice", "topics", 81, "no quiescence", WHOLE),
-    Kill("p_sum", "topics", 8, "logs do not drain", WHOLE),
+    Kill("no_subs", "topics", 1, "order", NO_FAMILY),
+    Kill("sub_local", "topics", 6, "not subscribed", NO_FAMILY),
+    Kill("ckpt_no_subs", "topics", 3, "no quiescence", NO_FAMILY),
+    Kill("ret_always", "topics", 12, "order", NO_FAMILY),
+    Kill("ret_last", "topics", 21, "no quiescence", NO_FAMILY),
+    Kill("no_notice", "topics", 110, "no quiescence", {**NO_FAMILY, "rights_count": 15}),
+    Kill("p_sum", "topics", 8, "logs do not drain", NO_FAMILY),
     # Retained messages are durable.
-    Kill("disk:PutLast", "topics", 1, "no quiescence", WHOLE),
-    Kill("late:PutLast", "topics", 13, "no quiescence", {**WHOLE, "crashes_count": 10}),
+    Kill("disk:PutLast", "topics", 1, "no quiescence", NO_FAMILY),
+    Kill("late:PutLast", "topics", 19, "logs do not drain", {**NO_FAMILY, "crashes_count": 10}),
     # These faults leave a stored reference to a missing payload, so the station cannot restart.
-    Kill("disk:SpoolTrim", "failover", 1, "KeyError", REPLAYS, raised_in="spools.py"),
-    Kill("disk:PutItems", "topics", 203, "KeyError", WHOLE, raised_in="retained.py"),
+    Kill("disk:SpoolTrim", "upgrade", 1, "KeyError", REPLAYS, raised_in="spools.py"),
+    Kill("disk:PutItems", "topics", 203, "KeyError", NO_FAMILY, raised_in="retained.py"),
     # Stations that join, are drained or are lost.
-    Kill("late_member", "group", 4, "logs do not drain", WHOLE),
+    Kill("late_member", "group", 4, "logs do not drain", NO_FAMILY),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
-    Kill("no_taken", "group", 3, "false rollback", {**LOSSES, "wired_loss": 0.0}),
+    Kill("no_taken", "group", 1, "false rollback", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
-    Kill("no_shift", "group", 16, "order", DRAINS),
+    Kill("no_shift", "upgrade", 21, "order", {**DRAINS, **TOKENLESS}),
     # Views, snapshots and records in handover are durable.
-    Kill("disk:PutView", "group", 2, "not quiet", WHOLE),
-    Kill("disk:PutStreams", "group", 29, "false rollback", WHOLE),
+    Kill("disk:PutView", "group", 2, "not quiet", NO_FAMILY),
+    Kill("disk:PutStreams", "group", 29, "false rollback", NO_FAMILY),
     Kill("disk:DropHeld", "group", 3, "no quiescence", {**DRAINS, "crash_per_effect": 0.02}),
     # Stations in clusters.
     Kill("own_for_all", "composite", 1, "not stable"),
     Kill("stable_for_all", "composite", 1, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
-    Kill("any_mark", "composite", 60, "not stable"),
+    Kill("any_mark", "composite", 60, "not known stable"),
     # Live messages among durable ones.
     Kill("live_floor", "mixed-live", 6, "live order", NO_FAMILY),
     Kill("live_front", "mixed-live", 6, "live order", NO_FAMILY),
     Kill("live_number", "mixed-live", 6, "live order", NO_FAMILY),
     Kill("live_settle", "mixed-live", 6, "live order", NO_FAMILY),
-    Kill("live_last", "mixed-live", 1, "live order", NO_FAMILY),
+    Kill("live_last", "mixed-live", 6, "live order", NO_FAMILY),
     # Delta-causal delivery, under both rules for truncated tags.
     Kill("no_merge", "live", 3, "tag", {"story": "plain", "rule": "horizon"}),
     Kill("no_merge", "live", 3, "tag", {"story": "plain", "entries_max": 2, "rule": "paper"}),
@@ -325,7 +325,7 @@ SURVIVORS = (
     Survivor("own_stamps", "The entries of one origin are delivered in sequence anyway.", "few", FEW_SEEDS),
     Survivor("no_older_answer", "The comparison of digests finds the difference.", "lan", LAN_SEEDS, PURGES),
     # Writes that can be derived again after a restart.
-    Survivor("disk:PutBody", "The body is pulled again.", "few", FEW_SEEDS),
+    Survivor("disk:PutBody", "The body is pulled again.", "upgrade", FEW_SEEDS, HEADER_ONLY),
     Survivor("split:DropRows", "All stations have passed the dropped entries.", "few", FEW_SEEDS),
     Survivor("agent-disk:OutboxTrimmed", "The next WELCOME repeats the sequence number.", "few", FEW_SEEDS),
     Survivor("agent-disk:Told", "The notice is delivered again.", "few", FEW_SEEDS),
@@ -363,7 +363,7 @@ SURVIVORS = (
         {**MAIL_CRASHES, "story": "lost"},
     ),
     # Rules that random schedules do not need. Directed tests kill these faults.
-    Survivor("disk:DropSpoolItems", "Every start deletes unreferenced payloads.", "failover", range(1, 3), REPLAYS),
+    Survivor("disk:DropSpoolItems", "Every start deletes unreferenced payloads.", "upgrade", range(1, 3), REPLAYS),
     Survivor("no_relay", "Recovery and replies alone spread the update.", SINGLE_ITEM, SMALL_SEEDS),
     Survivor("sender_told", "It costs one needless send.", SINGLE_ITEM, SMALL_SEEDS),
     Survivor("source_left_out", "No store is rolled back in this scenario.", SINGLE_ITEM, SMALL_SEEDS),

@@ -9,7 +9,7 @@ from roamcast.middleware.simulator.scenarios.live.options import draw_live
 from roamcast.middleware.simulator.scenarios.live.run import LiveRun
 from tests.mutation.harness import mutated
 from tests.mutation.runs import Kill, Survivor, simulate
-from tests.mutation.seeds import DRIFTED_SEEDS, FEW_SEEDS, KILLS, SURVIVORS, TINY_DELTA
+from tests.mutation.seeds import DRIFTED_SEEDS, KILLS, SURVIVORS, TINY_DELTA
 
 DISTINCT_RUNS = {(kill.scenario, kill.seed, frozenset(kill.options.items())): kill for kill in KILLS}
 """One kill for each unmutated run; many faults share a seed."""
@@ -47,13 +47,6 @@ def test_the_fault_survives(survivor: Survivor):
     for seed in survivor.seeds:
         outcome = simulate(survivor.scenario, seed, survivor.options, [survivor.fault])
         assert not outcome.violation, f"seed {seed} refutes the reason: {survivor.reason}\n{outcome.witness}"
-
-
-@pytest.mark.long
-def test_the_placement_of_bodies_affects_only_cost():
-    """A station that needs a body pulls it, even if the placement policy never sends one."""
-    for seed in FEW_SEEDS:
-        assert_passes("few", seed, {"lean_blind": True})
 
 
 @pytest.mark.long

@@ -1,10 +1,12 @@
-"""The scenario `networks` passes with the default timers, with and without failover, and fails with wrong ones."""
+"""The scenario `networks` passes with the default timers, and fails with wrong ones."""
 
 import pytest
 
 from roamcast.middleware.mobile_host import liveness
+from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.cli import main
+from roamcast.middleware.simulator.scenarios.networks import run
 from roamcast.middleware.simulator.scenarios.networks.run import run_networks
 
 FAST = {
@@ -16,18 +18,20 @@ FAST = {
     "large_bytes": 200_000,
     "backlog": 60,
     "small_bytes": 1_000,
-    "failover": False,
 }
 WORST = {"round_trip": 3 * SECOND, "jitter": 200 * MS, "up_rate": 10_000, "down_rate": 10_000, "stall": 6 * SECOND}
-FAILOVER = FAST | {"failover": True, "large_bytes": 30_000, "stall_every": 15 * SECOND}
+FAILOVER = FAST | {"large_bytes": 30_000, "stall_every": 15 * SECOND}
 NARROW = {"up_rate": 10_000, "down_rate": 10_000, "small_bytes": 20}
+SLOW_BACKLOG = {"down_rate": 20_000, "large_bytes": 100}
+FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
+"""Timeouts that make no allowance for the delay or the rate of the link."""
 
 
-@pytest.mark.quick("3-False")
-@pytest.mark.long("1-False", "2-False", "4-False")
-@pytest.mark.parametrize(("seed", "failover"), [*((seed, False) for seed in range(1, 5)), (28, True), (42, True)])
-def test_default_timers_work_on_random_links(seed, failover):
-    result = run_networks(seed, {"failover": failover})
+@pytest.mark.quick("3")
+@pytest.mark.long("1", "2", "4")
+@pytest.mark.parametrize("seed", [1, 2, 3, 4, 28, 42])
+def test_default_timers_work_on_random_links(seed):
+    result = run_networks(seed)
     assert not result.rule, result.witness
     assert result.counts["deliveries"] == result.counts["messages"] > 180
 
@@ -35,20 +39,24 @@ def test_default_timers_work_on_random_links(seed, failover):
 @pytest.mark.full("fast", "slow-up")
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("link", "violation"),
-    [
-        ({}, ""),
-        ({"round_trip": 500 * MS}, "no attachment"),
-        ({"down_rate": 64_000}, "working link dropped"),
-        ({"up_rate": 64_000}, "working link dropped"),
-        ({"down_rate": 20_000, "large_bytes": 100}, "working link dropped"),
-        (WORST, "no attachment"),
-    ],
+    "link",
+    [{}, {"round_trip": 500 * MS}, {"down_rate": 64_000}, {"up_rate": 64_000}, SLOW_BACKLOG, WORST],
     ids=["fast", "delayed", "slow-down", "slow-up", "backlog", "worst"],
 )
-def test_fixed_timeouts_work_on_fast_links_only(link, violation):
-    assert run_networks(1, FAST | link | {"fixed_timeouts": True}).rule == violation
+def test_default_timers_work_on_slow_links(link):
     assert run_networks(1, FAST | link).rule == ""
+
+
+@pytest.mark.full("backlog")
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("link", "violation"),
+    [({}, ""), (SLOW_BACKLOG, "working link dropped"), (WORST, "no attachment")],
+    ids=["fast", "backlog", "worst"],
+)
+def test_fixed_timeouts_work_on_fast_links_only(monkeypatch, link, violation):
+    monkeypatch.setattr(run, "AgentSettings", lambda: FIXED_TIMEOUTS)
+    assert run_networks(1, FAST | link).rule == violation
 
 
 @pytest.mark.full("short-stalls", "long-stalls")
@@ -65,7 +73,7 @@ def test_fixed_timeouts_work_on_fast_links_only(link, violation):
     ],
     ids=["fast", "short-stalls", "long-stalls", "delayed-long-stalls", "narrow", "worst"],
 )
-def test_with_failover_only_a_stall_beyond_the_timeout_costs_a_reconnect(link, reconnects):
+def test_only_a_stall_beyond_the_timeout_costs_a_reconnect(link, reconnects):
     result = run_networks(1, FAILOVER | link)
     assert not result.rule, result.witness
     assert bool(result.counts["reconnects"]) == reconnects

@@ -20,6 +20,7 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
         ("composite", 1),
         ("failover", 4),
         ("ttl", 2),
+        ("upgrade", 3),
     ],
 )
 def test_guarantees_hold_under_random_seeds(scenario: str, count: int, seed: int) -> None:

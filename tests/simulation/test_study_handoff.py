@@ -25,8 +25,8 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(("hosts", "stations"), [(4, 3), (12, 3), (4, 6)])
-def test_a_handoff_with_a_token_takes_two_frames_on_each_kind_of_link(hosts: int, stations: int) -> None:
-    measured = HandoffRun(Load(hosts, stations, rate=10, failover=True), seed=1).run(4 * SECOND)
+def test_a_handoff_takes_two_frames_on_each_kind_of_link(hosts: int, stations: int) -> None:
+    measured = HandoffRun(Load(hosts, stations, rate=10), seed=1).run(4 * SECOND)
     assert measured.handoff.count > 0
     assert measured.per_handoff(measured.wired) == measured.per_handoff(measured.radio) == 2
     assert measured.handoff.mean > 4 * RADIO_DELAY[0] + 2 * WIRED_DELAY[0]
@@ -46,10 +46,10 @@ def test_every_delivery_is_measured_and_a_seed_repeats() -> None:
 @pytest.mark.usefixtures("small")
 def test_the_command_prints_a_table_and_writes_a_chart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["study", "handoff", "--out", str(tmp_path), "--seeds", "1"]) == 0
-    rows = [line.split()[:4] for line in capsys.readouterr().out.splitlines() if line.startswith(("on ", "off "))]
-    assert rows == [[switch, *load] for switch in ("off", "on") for load in ("224", "424", "244", "228")]
+    rows = [line.split()[:3] for line in capsys.readouterr().out.splitlines() if line[:6].strip().isdigit()]
+    assert rows == [list(load) for load in ("224", "424", "244", "228")]
     root = ElementTree.fromstring((tmp_path / "handoff.svg").read_text("utf-8"))
-    assert [len(panel.findall(f"{SVG}polyline")) for panel in root.findall(f"{SVG}g/{SVG}svg")] == [6] * 4
+    assert [len(panel.findall(f"{SVG}polyline")) for panel in root.findall(f"{SVG}g/{SVG}svg")] == [3] * 4
 
 
 @pytest.mark.usefixtures("small")
@@ -58,7 +58,7 @@ def test_a_missing_delivery_fails_the_study(
 ) -> None:
     monkeypatch.setattr(HostNode, "_pump", lambda *_: None)
     assert main(["study", "handoff", "--out", str(tmp_path), "--seeds", "1"]) == 1
-    assert "VIOLATION 2 hosts, 2 stations, 4/s, failover off, seed 1" in capsys.readouterr().out
+    assert "VIOLATION 2 hosts, 2 stations, 4/s, seed 1" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("highest", "last"), [(0, 1), (0.3, 0.3), (2, 2), (47, 50), (610, 800)])

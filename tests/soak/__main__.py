@@ -32,6 +32,7 @@ BATCHES = {
     "failover": 30,
     "ttl": 30,
     "revocations": 30,
+    "upgrade": 30,
     "networks": 15,
     "lan": 200,
     "cmd": 1000,

@@ -23,7 +23,6 @@ from tests.support.waiting import TIMEOUT_S, until
 BASE_ROUND = 3
 ROUND_WITHOUT_S3 = 4
 SENDERS = 10
-SETTINGS = {"failover": "on"}
 STARTS = 9
 GROWTH_MAX = 1.2
 HISTORY = "SELECT count(*) FROM lan_history WHERE key NOT GLOB 'logs/*' AND key NOT GLOB 'groups/*'"
@@ -39,7 +38,7 @@ class Start(NamedTuple):
 
 def run(home: Path, hosts: int = 5_000, rounds: int = 10) -> tuple[Figures, Figures]:
     """Return the figures after `BASE_ROUND` and after the last round."""
-    with AgeingGroup(home, 3, SETTINGS) as group:
+    with AgeingGroup(home, 3) as group:
         office = group.agent("office", "s1")
         numbers, figures, names = set(), [], []
         for round in range(1, rounds + 1):
@@ -78,7 +77,7 @@ def _measure(group: AgeingGroup) -> Figures:
     """Restart only s2. s1 runs throughout, so its memory would show a leak."""
     s1, s2, _ = group.stations
     until(lambda: not query(s1, "SELECT id FROM message") + query(s2, "SELECT id FROM message"), "idle", PATIENCE_S)
-    with tempfile.TemporaryDirectory() as home, AgeingGroup(Path(home), 3, SETTINGS) as empty:
+    with tempfile.TemporaryDirectory() as home, AgeingGroup(Path(home), 3) as empty:
         starts = [(_restart(group), _restart(empty)) for _ in range(STARTS)]
     return {
         "memory, MiB": resident_kib(s1.process.pid) / 2**10,

@@ -13,7 +13,8 @@ def test_thirty_seeds_have_every_kind_of_group_and_fault():
     scenarios = [Scenario.of(seed) for seed in range(1, 31)]
     episodes = [episode for scenario in scenarios for episode in scenario.episodes]
     assert {each.stations for each in scenarios} == {1, 2, 3, 4}
-    assert len({(each.failover, each.copies_with(each.stations)) for each in scenarios}) == 4
+    assert {each.copies for each in scenarios} == {"1", "2", "auto"}
+    assert {each.stations for each in scenarios if each.copies == "auto"} >= {1, 2, 3}
     assert 10 <= sum(each.midnight_s is not None for each in scenarios) <= 20
     assert {episode.fault for episode in episodes} == {*OUTAGES, *CHANGES}
     assert {side for episode in episodes for side in episode.sides} == {*OF_HOSTS, *OF_STATIONS}

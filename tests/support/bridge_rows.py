@@ -16,8 +16,7 @@ SENDERS["each from another sender"] = "CASE WHEN n = 1 THEN 'big' ELSE 'p' || n 
 def create_schema(db: psycopg.Connection[Any]) -> None:
     """Create the tables and functions."""
     db.execute("CREATE SCHEMA roamcast")
-    for revision in schema.FILES:
-        db.execute(schema.migration(revision))
+    db.execute(schema.migration(0))
 
 
 def fill(db: psycopg.Connection[Any], rows: int, senders: str) -> None:

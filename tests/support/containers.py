@@ -21,7 +21,7 @@ import yaml
 from tests.support.waiting import TIMEOUT_S
 
 DEPLOY = Path(__file__).resolve().parents[2] / "examples/deploy"
-IMAGE = "roamcast:0.6.0"
+IMAGE = "roamcast:0.7.0"
 RESOLVER = """\
 import json, os, socket
 
@@ -68,7 +68,7 @@ def kubernetes_objects() -> list[dict]:
 
 def kubernetes_containers() -> Iterator[Container]:
     for each in kubernetes_objects():
-        spec = each["spec"]
+        spec = each.get("spec", {})
         for number in range(spec.get("replicas", 0)):
             pod, template = f"{each['metadata']['name']}-{number}", spec["template"]["spec"]
             host = f"{pod}.{spec['serviceName']}" if "serviceName" in spec else pod

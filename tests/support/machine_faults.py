@@ -6,8 +6,7 @@
         shift_clock(s3, 3600)
         narrow_links(group, s3, round_trip_s=0.3, bits_per_s=32_000)
 
-A fault takes effect at once, and lasts across restarts until it is set to 0. For the stations of a release, use
-`launch=Code.of("0.5.0", scratch).launch` from `tests.soak.operations.code`.
+A fault takes effect at once, and lasts across restarts until it is set to 0.
 """
 
 from __future__ import annotations

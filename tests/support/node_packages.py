@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.tools import run_tool
-
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -26,14 +24,3 @@ def made_once(folders: pytest.TempPathFactory, name: str, make: Callable[[Path],
             make(folder)
             lock.write("made")
     return folder
-
-
-def node_example(folders: pytest.TempPathFactory) -> Path:
-    """Return a copy of examples/node_agent, which leaves the checkout alone."""
-
-    def make(folder: Path) -> None:
-        shutil.copytree(ROOT / "examples/node_agent", folder, ignore=shutil.ignore_patterns("node_modules"))
-        code, output = run_tool("npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", cwd=folder)
-        assert code == 0, output
-
-    return made_once(folders, "node-example", make)

@@ -9,11 +9,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-RELEASE_0_2 = "fbb07204"
-RELEASE_0_3 = "b0b2b997"
-RELEASE_0_4 = "1df93c02"
-RELEASE_0_5 = "227368c3"
-
 
 def export(commit: str, target: Path) -> Path:
     """Make the packages of a commit importable from `target`.

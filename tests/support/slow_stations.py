@@ -187,8 +187,8 @@ def configuration(group: Group) -> Transfer:
     group.slow_down()
     with group.measure(group.s2, count * sum(map(len, members))) as transfer:
         for number in range(count):
-            station_command("groups", "set", group.s1.directory, f"g{number}", *members)
-        listing = ("groups", "list", group.s2.directory, "--json")
+            station_command("host-groups", "set", group.s1.directory, f"g{number}", *members)
+        listing = ("host-groups", "list", group.s2.directory, "--json")
         until(lambda: time.sleep(0.5) or len(json.loads(station_command(*listing))) == count, "all groups", TIMEOUT_S)
     return transfer
 
@@ -198,7 +198,7 @@ def station_mail(group: Group) -> Transfer:
     group.slow_down()
     with group.measure(group.s2, count * LARGEST) as transfer:
         for _ in range(count):
-            station_command("message", group.s1.directory, "s2", "x" * LARGEST)
+            station_command("mail", "send", group.s1.directory, "s2", "x" * LARGEST)
         until(lambda: group.s2.status()["mail"]["inbox"]["mails"] == count, "all mail", TIMEOUT_S)
     return transfer
 

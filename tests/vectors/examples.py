@@ -24,7 +24,7 @@ from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
 from roamcast.middleware.model.mail_records import Mail, MailAcks
 from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
-from roamcast.middleware.model.station_frames import Beyond, Hearing, LiveCast, LiveClock, Publish
+from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, encode_item
@@ -194,7 +194,6 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "left": hf.Left(),
     "move": hf.Move((("dale", 0, "tcp://dale:7001", KEY),)),
     "ask": hf.Ask(9),
-    "fates": hf.Fates(9, (38,)),
     "live-msg": hf.LiveMsg(70_003, (WALL, 3), "anna", 7, Kind.MAIL, "", 180_000, WALL + 20_000, b"now"),
     "live-refused": hf.LiveRefused("clock", "the clock of this station is 90 ms behind those of the others", 7),
     "down-fragment": Fragment(0, 200_000, b"head"),
@@ -220,6 +219,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
         4, 6, ((5, replace(VALUE, expires=WALL)), (6, replace(BROADCAST, body=b"", is_placeholder=True)))
     ),
     "welcome-lifetimes": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, lifetimes=True, live_delta=500_000),
+    "welcome-alone": hf.Welcome((1, 7), 9, 40, False, 17, 262_144, 512, lifetimes=True, is_alone=True),
     "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
     "msg-token": hf.Msg(
         70_000, 70_009, ((70_004, BROADCAST),), ((70_004, 1, 13), (70_004, 5, 900), (70_009, 5, 905)), WALL
@@ -240,7 +240,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
 }
 PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "link": sf.Link((1, 0), "fleet", "hill", 3, BIG, (1 << 64) - 1, 12, 70_000, 5, 3, 1_795_000_000_000_000, 41, 9),
-    "link-stored": sf.Link((2, 1), "fleet", "hill", 3, BIG, 7, 12, 70, 5, 3, 1, 41, 9, ((1, 5), (3, 70))),
+    "link-stored": sf.Link((3, 0), "fleet", "hill", 3, BIG, 7, 12, 70, 5, 3, 1, 41, 9, ((1, 5), (3, 70))),
     "wentback": sf.WentBack(13, 70_001, 42, 10),
     "wentback-entries-acked": sf.WentBack(13, 70_001, 42, 10, ((3, 152),)),
     "nolink": sf.NoLink(),
@@ -249,8 +249,6 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         (_row(70_001, Kind.MAIL, b"x"), _row(70_004, Kind.MAIL, b"y")),
         ((70_001, Past(((WALL, 5),), WALL - 500_001)), (70_004, Past())),
     ),
-    "publish": Publish(BIG, 7_003, (0, 4)),
-    "hearing": Hearing(BIG, ()),
     "peer-fragment": Fragment(1_024, 70_000, b"piece"),
     "peer-fragment-tag": Fragment(1_024, 70_000, b"piece", 2**47),
     "mark": sf.Mark(86_400_000_000),
@@ -322,6 +320,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     ),
     "claims-full": sf.Claims(True, ((0, 9),), ((0, 9),), ((0, 8),), 0, 0, (1, 4), GroupView((1, 4, 9), serving=False)),
     "claims-lossy": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 70_000),)),
+    "claims-disk-full": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 9),), False, True),
     "claims-closing": sf.Claims(False, (), (), (), 0, 0, (), CLOSING),
     "claims-gateway": sf.Claims(
         False,

@@ -20,7 +20,7 @@ To add a frame:
 4. Add an example to `tests/vectors/examples.py`, and run `python -m tests.vectors.examples` to write its golden vector.
 5. Handle the frame in the receiving core. For an up frame, add a case to the `match` in `middleware/custody/uplink.py`.
    The frame needs an `epoch` field, which is compared with the session's first. A frame without a case is dropped.
-6. Give the frame a new minor version of its link, and send it only to peers that have negotiated that version (below).
+6. Check that the other end accepts the frame (below).
 7. Describe it in docs/internals/host-link.md or station-link.md.
 
 `tests/unit/transport/test_wire_contract.py` fails until steps 1 to 4 agree. To extend an existing frame, append a
@@ -34,15 +34,10 @@ The effect of an unknown kind depends on the receiver:
   connection it bans the host for 60 s.
 - A station logs and drops the frame of another station.
 
-The versions of the host link are constants in `middleware/model/host_frames.py`. Add a constant for a new version, and
-never raise an existing one: stations compare with `>=`, so they would silently treat 1.2 agents as 1.1 agents.
+The host link grows only by trailing fields, because agents are upgraded later than stations. Its version is
+`PROTOCOL_VERSION` in `middleware/model/host_frames.py`, and a station refuses an agent that offers a lower one.
 
-- Offer: the agent states its highest version in HELLO. Its driver passes that version to `AgentCore`.
-- Negotiation: `middleware/model/link_features.py` turns the version into named features. A `Grant` in WELCOME accepts
-  version 1.3, `LinkOptions.runs` version 1.4, and `LinkOptions.properties` version 1.5.
-- Sending: a station checks `Record.features`, and an agent checks the LINK_OPTIONS that has arrived.
-
-Stations exchange `LINK_VERSION` (`middleware/model/station_frames.py`) in `Link`, and refuse another major version.
-A feature of a new minor version may be used only towards a peer whose `LinkPeer.version` has it, so that stations can
-be upgraded one at a time. The layouts of `Link` and `Refusal` never change.
+Stations are upgraded all together, so their link can change freely. They exchange `LINK_VERSION`
+(`middleware/model/station_frames.py`) in `Link`, and refuse another major version. Raise that number in each release
+that changes the link. The layouts of `Link` and `Refusal` never change.
 """

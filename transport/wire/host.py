@@ -42,7 +42,7 @@ from roamcast.transport.wire.schema import (
 
 ITEM_ELEMENTS: Final = 7
 TOPIC_ELEMENTS: Final = 9
-"""Array lengths of an item without and with a topic, in host link 1.1."""
+"""The shortest array lengths of an item without and with a topic."""
 ADDED_ELEMENTS: Final = 4
 """The elements that may follow: the properties, `time` with `expires`, and `is_placeholder`."""
 ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS}
@@ -101,7 +101,7 @@ def plain_item(item: Item) -> list[Any]:
     has_times = item.time or item.expires or item.is_placeholder
     if properties or has_times:
         plain.append(plain_properties(properties) if properties else None)
-    if has_times:  # with `time` alone, a station of release 0.2.0 could take the item for one without properties
+    if has_times:  # `expires` is written even if it is 0, because `host_fast.item_as_of` reads it from the end
         plain += (item.time, item.expires, True) if item.is_placeholder else (item.time, item.expires)
     return plain
 
@@ -150,7 +150,7 @@ def _absolute_skipped(reader: Reader, prev: int, last: int, flat: list[int]) -> 
 
 
 def plain_token_fields(prev: int, skipped: Sequence[tuple[int, int, int]], clock: int) -> list[Any]:
-    """Return the elements that host link 1.3 appends to MSG; none if both fields have their default values.
+    """Return the elements that the resume token appends to MSG; none if both fields have their default values.
 
     `skipped` becomes the flat array [step, slot, increase, ...]. A step is the increase in position, initially from
     `prev`. An increase is relative to the slot's previous number in the array, initially to 0.
@@ -289,7 +289,7 @@ DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
         _ABSENT,
         _ENDED,
         NATURAL,
-        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL),
+        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL, FLAG),
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),
@@ -305,7 +305,6 @@ DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
     Layout(18, frames.Left),
     Layout(20, frames.Move, _STATIONS),
     Layout(22, frames.Ask, NATURAL),
-    Layout(23, frames.Fates, NATURAL, _ABSENT),
     Layout(25, frames.Unsubscribed, NATURAL, _ENDED, added=(VECTOR,)),
     MessageLayout(
         28,

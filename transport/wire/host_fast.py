@@ -7,26 +7,23 @@ behind a header, so building a MSG frame involves no per-body encoding.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Final
 
 from cbor2 import dumps
 
 from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.host_frames import Ack, UpFrame
-from roamcast.middleware.model.payloads import has_properties, without_properties
 from roamcast.middleware.model.rows import Item, has_expired
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import INT64_MAX, INT64_MIN
 from roamcast.transport.wire.cbor import TRUNCATED, Reader, array_head, read_whole
-from roamcast.transport.wire.host import ITEM_ELEMENTS, TOPIC_ELEMENTS, UP, plain_item, plain_token_fields, read_item
+from roamcast.transport.wire.host import UP, plain_item, plain_token_fields, read_item
 from roamcast.transport.wire.schema import read_vector
 
 _ACK_HEAD: Final = b"\x83\x02"
 _TOKEN_ACK_HEAD: Final = b"\x84\x02"
 _MSG_HEAD: Final = b"\x84\x09"
-_BASIC_ITEM_HEADS: Final = array_head(ITEM_ELEMENTS) + array_head(TOPIC_ELEMENTS)
 _PAGE_HEAD: Final = b"\x84\x18\x63"
 _UINT64_HEAD: Final = 0x1B
 _SMALL: Final = [dumps(n) for n in range(256)]
@@ -43,14 +40,6 @@ def encode_item(item: Item) -> bytes:
 def decode_item(data: bytes) -> Item:
     """Decode the result of `encode_item`. Raises DecodeError."""
     return read_whole(data, limits.ITEM_BYTES_MAX, read_item)
-
-
-def item_without_properties(data: bytes) -> bytes:
-    """Return an encoded item as an agent below host link 1.5 must receive it: `data` itself if it has no properties."""
-    if data[0] in _BASIC_ITEM_HEADS:
-        return data
-    item = decode_item(data)
-    return encode_item(replace(item, body=without_properties(item.body))) if has_properties(item.body) else data
 
 
 def item_as_of(data: bytes, wall: int) -> bytes:

@@ -143,15 +143,16 @@ def _read_slot_set(reader: Reader) -> frozenset[int]:
 _SLOT_SET = Field(_read_slot_set, SLOTS.plain)
 _CLOSED = _by_slot(SLOT)
 _FINAL = _by_slot(record(Ending, SLOT, COUNTER, VECTOR))
-_VIEW = group(SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT)
-_VIEW_FIELDS = attrgetter(*[field.name for field in fields(View) if field.name != "lossy"])
-"""A joining station learns `lossy` from CLAIMS, before it serves hosts."""
+_VIEW = group(SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT, SLOTS, _SLOT_SET, _SLOT_SET)
+_VIEW_FIELDS = attrgetter(*[field.name for field in fields(View)])
 
 
 def _read_durable_view(reader: Reader) -> View:
     view = View(*_VIEW.read(reader))
     _check_nested(reader, view.members, view.closed, view.final)
     _check_nested(reader, view.closed, view.released)
+    _check_nested(reader, view.closed, view.lossy)
+    _check_nested(reader, view.members, view.uncopied | view.joining)
     return view
 
 

@@ -9,7 +9,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Row, SpoolItem
-from roamcast.middleware.model.station_frames import Beyond, Hearing, LiveCast, LiveClock, Publish
+from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
 from roamcast.transport import limits
 from roamcast.transport.wire.cbor import Reader
 from roamcast.transport.wire.config import LAN_LAYOUTS
@@ -81,8 +81,6 @@ def _plain_body(body: SpoolItem) -> tuple[int, bytes]:
     return body.n, body.item or b""
 
 
-AUDIENCES_MAX = 64
-"""The PUB/SUB audiences that one PUBLISH or HEARING frame lists."""
 MARK_MAX = (1 << 48) - 1
 """The largest digest of a cluster layout and its members."""
 
@@ -98,7 +96,6 @@ def _plain_rows(rows: tuple[Row, ...]) -> list[Any]:
 _ROWS = Field(lambda reader: (), _plain_rows)  # read by _BatchLayout
 _SLOT_LIST = array(SLOT, limits.STATIONS_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
-_AUDIENCES = ascending(integer(0, limits.UINT32_MAX), AUDIENCES_MAX, int)
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
@@ -125,8 +122,6 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
     Layout(34, frames.NoLink),
     Layout(35, frames.Refusal, _CODE, _TEXT),
     Layout(36, LiveClock, NATURAL, NATURAL, optional(POSITION), NATURAL),
-    Layout(37, Publish, UINT64, integer(1, limits.PORT_MAX), _AUDIENCES),
-    Layout(38, Hearing, UINT64, _AUDIENCES),
     _BatchLayout(40, frames.DataBatch, SLOT, _ROWS, LIVE_TAGS),
     Layout(
         41,
@@ -138,7 +133,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
         _SLOT_LIST,
         GROUP_VIEW,
         _BEYOND,
-        added=(_SLOT_LIST, PAIRS),
+        added=(_SLOT_LIST, PAIRS, FLAG, FLAG),
     ),
     Layout(42, frames.Nack, SLOT, COUNTER, COUNTER),
     Layout(43, frames.Pull, SLOT, NATURAL, NUMBERS),
@@ -163,7 +158,6 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
     Layout(49, frames.State, HOST_ID, NATURAL, FLAG, VECTOR, VECTOR, FLAG, NATURAL, NATURAL, PART, EXT),
     Layout(50, frames.SpoolPart, HOST_ID, NATURAL, PART, PART, array(SPOOL_ITEM, limits.SPOOL_ENTRIES_MAX)),
     Layout(51, frames.HandoffNack, HOST_ID, NATURAL, _CODE, NATURAL),
-    # 52 to 63 belonged to version 1 and must not be reused.
     Layout(84, Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX), added=(NATURAL,)),
     Layout(85, frames.Mark, NATURAL),
     Layout(86, frames.MarkEcho, NATURAL),

@@ -1,4 +1,4 @@
-"""Codec of a message's properties in host link 1.5: its headers, and the key of the message that it answers.
+"""Codec of a message's properties on the host link: its headers, and the key of the message that it answers.
 
 On the wire they are the last element of a frame or an item. In memory they are part of its `body`, the payload that
 `middleware/model/payloads.py` describes.

@@ -197,9 +197,6 @@ def engine_errors(what: str, log: Path | None = None) -> Iterator[None]:
         raise EngineError(f"{what}: {reason(error, log)}") from None
 
 
-failing = engine_errors  # released name
-
-
 def reason(error: Exception, log: Path | None = None) -> str:
     """Return the most informative line of a failure, and its remedy if that is known."""
     if isinstance(error, ConnectionError) or type(error).__name__ == "Py4JNetworkError":

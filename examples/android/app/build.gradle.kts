@@ -29,7 +29,7 @@ kotlin {
 }
 
 dependencies {
-    implementation("roamcast:roamcast-agent:0.6.0")
+    implementation("roamcast:roamcast-agent:0.7.0")
     implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.10.2")
     implementation("com.squareup.okhttp3:okhttp:4.12.0")
 }

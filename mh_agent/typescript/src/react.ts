@@ -2,7 +2,6 @@
 
 import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from "react";
 import { UNKNOWN } from "./auth/status.js";
-import type { BasicClient } from "./client/client.js";
 import { SavedView } from "./client/saved-view.js";
 import { STARTING } from "./client/snapshots.js";
 import { UnsentView } from "./client/unsent-view.js";
@@ -13,6 +12,7 @@ import type {
   Client,
   ClientEvent,
   ClientReceipt,
+  ClientStatus,
   EventHandler,
   Login,
   MessageKey,
@@ -30,7 +30,7 @@ export function useAuth<L extends Login>(auth: Auth<L>): AuthStatus<L> {
 }
 
 /** Return the client's status, and render again when it changes. */
-export function useStatus<C extends BasicClient>(client: C): C["status"] {
+export function useStatus(client: Client): ClientStatus {
   const subscribe = useCallback((changed: () => void) => client.onStatus(changed), [client]);
   return useSyncExternalStore(
     subscribe,
@@ -40,7 +40,7 @@ export function useStatus<C extends BasicClient>(client: C): C["status"] {
 }
 
 /** Save events while the component is mounted, as with `client.onEvent`. The handler runs in only one tab. */
-export function useEvents(client: BasicClient, handler: EventHandler): void {
+export function useEvents(client: Client, handler: EventHandler): void {
   const latest = useLatest(client, handler);
   useEffect(() => client.onEvent((event, context) => latest.current(event, context)), [client, latest]);
 }
@@ -76,7 +76,7 @@ export function useUnsent(client: Client): readonly UnsentMessage[] {
  * is logged, and still awaited.
  */
 export function useSaved<T>(
-  client: BasicClient,
+  client: Client,
   load: () => T | Promise<T>,
   dependencies: readonly unknown[] = [],
 ): T | undefined {
@@ -86,15 +86,15 @@ export function useSaved<T>(
 }
 
 /** Be told of each saved event while the component is mounted, as with `client.observe`. This works in every tab. */
-export function useObserver(client: BasicClient, listener: (event: ClientEvent) => void): void {
+export function useObserver(client: Client, listener: (event: ClientEvent) => void): void {
   const latest = useLatest(client, listener);
   useEffect(() => client.observe((event) => latest.current(event)), [client, latest]);
 }
 
 /** Return the current receipt of the message with this key. It is null without a key, and until the agent answers. */
-export function useReceipt(client: BasicClient, key: MessageKey | null | undefined): ClientReceipt | null {
+export function useReceipt(client: Client, key: MessageKey | null | undefined): ClientReceipt | null {
   const text = key ? JSON.stringify(key) : null; // a key from a database is a new array at each render
-  const [known, setKnown] = useState<{ client: BasicClient; text: string; receipt: ClientReceipt }>();
+  const [known, setKnown] = useState<{ client: Client; text: string; receipt: ClientReceipt }>();
   useEffect(() => {
     if (text) return client.watchReceipt(JSON.parse(text), (receipt) => setKnown({ client, text, receipt }));
   }, [client, text]);
@@ -107,7 +107,7 @@ export function useReceipt(client: BasicClient, key: MessageKey | null | undefin
  * When the user changes, the former client stays subscribed until the effects have run. It keeps its own box, so that
  * its events cannot reach the next user's handler.
  */
-function useLatest<T>(client: BasicClient, value: T): { current: T } {
+function useLatest<T>(client: Client, value: T): { current: T } {
   // biome-ignore lint/correctness/useExhaustiveDependencies: one box for each client, whatever its content
   const box = useMemo(() => ({ current: value }), [client]);
   useInsertionEffect(() => {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { generateKeys, type Message, openAgent } from "../src/index.js";
 import { encode } from "../src/wire/cbor.js";
 import { attached, copyOf, hold } from "./attached.js";
-import { CREDENTIAL, mail, ScriptedPlatform, settle } from "./scripted.js";
+import { CREDENTIAL, MemoryStore, mail, ScriptedPlatform, settle } from "./scripted.js";
 
 const DATA = 3;
 
@@ -102,7 +102,7 @@ test("an aborted wait loses no event", async (t) => {
   assert.equal(((await agent.receive()) as Message).text, "one");
 });
 
-test("an acknowledgement between sessions survives a crash", async (t) => {
+test("an acknowledgement between sessions is in the token after a crash", async (t) => {
   const { agent, store, socket } = await attached(t, { acknowledge: "manual" });
   await socket.say(mail("one", "two"));
   const [first] = await agent.receiveMany(2);
@@ -110,6 +110,21 @@ test("an acknowledgement between sessions survives a crash", async (t) => {
   await settle();
   await first?.ack();
   const next = await attached(t, {}, copyOf(store));
+  assert.deepEqual(next.socket.frames[0]?.[11], [
+    [0, 1],
+    [0, 1],
+    [0, 2],
+  ]);
+});
+
+test("without a token, an acknowledgement between sessions survives a crash", async (t) => {
+  const { agent, store, socket } = await attached(t, { acknowledge: "manual" }, new MemoryStore(), false);
+  await socket.say(mail("one", "two"));
+  const [first] = await agent.receiveMany(2);
+  agent.networkChanged();
+  await settle();
+  await first?.ack();
+  const next = await attached(t, {}, copyOf(store), false);
   await next.socket.say(mail("one", "two"));
   const events = (await next.agent.receiveMany(5)) as Message[];
   assert.deepEqual(
@@ -192,4 +207,29 @@ test("a state of another host or of a later format is refused", async () => {
   await assert.rejects(openAgent(CREDENTIAL.replace('"ada"', '"eve"'), platform), /belongs to test\/ada/);
   platform.store.records.set("format", encode(2));
   await assert.rejects(openAgent(CREDENTIAL, platform), /later release/);
+});
+
+test("a station below host link 1.7 gets no message, and the status names it", async (t) => {
+  const platform = new ScriptedPlatform();
+  const agent = await openAgent(CREDENTIAL, platform);
+  t.after(() => agent.close({ timeout: 0 }));
+  const receipt = await agent.send("bob", "kept", { headers: { a: "b" } });
+  await settle();
+  const old = platform.socket;
+  await old.welcome(0, { grant: null, lifetimes: false });
+  assert.match(agent.status.problem ?? "", /station s1 is too old for this agent; upgrade/);
+  assert.deepEqual([old.frames.length, receipt.state], [1, "pending"]);
+  agent.networkChanged();
+  await settle();
+  await platform.socket.welcome();
+  assert.deepEqual([agent.status.problem, platform.socket.frames.filter(([kind]) => kind === 3).length], [null, 1]);
+});
+
+test("presence with the highest epoch leaves a state that opens", async (t) => {
+  const { agent, store, socket } = await attached(t, { acknowledge: "manual" });
+  await socket.say([9, 0, 1, [1, [1, 1, "bob", 7, 2 ** 63, 14, new Uint8Array(), "$presence/bob", 1]]]);
+  const event = await agent.receive();
+  assert.equal(event.type, "presence");
+  await event.ack();
+  await attached(t, {}, copyOf(store));
 });

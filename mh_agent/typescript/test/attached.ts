@@ -3,13 +3,13 @@ import type { TestContext } from "node:test";
 import { type AgentOptions, openAgent } from "../src/index.js";
 import { CREDENTIAL, MemoryStore, ScriptedPlatform, settle } from "./scripted.js";
 
-/** Return an agent that has a session with a scripted station. */
-export async function attached(t: TestContext, options: AgentOptions = {}, store = new MemoryStore()) {
+/** Return an agent that has a session with a scripted station. Unless that `grants` one, it has no token. */
+export async function attached(t: TestContext, options: AgentOptions = {}, store = new MemoryStore(), grants = true) {
   const platform = new ScriptedPlatform(store);
   const agent = await openAgent(CREDENTIAL, platform, options);
   t.after(() => agent.close({ timeout: 0 }));
   await settle();
-  await platform.socket.welcome();
+  await platform.socket.welcome(0, grants ? {} : { grant: null });
   assert.equal(agent.status.state, "open");
   return { agent, store, socket: platform.socket, platform };
 }

@@ -3,7 +3,7 @@
 import type { ClientOptions, MessageKey } from "../src/index.js";
 import { decodeText, EMPTY, latin1 } from "../src/wire/bytes.js";
 import { filled } from "./recording.js";
-import { CREDENTIAL, ScriptedSocket } from "./scripted.js";
+import { CREDENTIAL, opening, ScriptedSocket } from "./scripted.js";
 
 const [HELLO, ACK, DATA, PING] = [1, 2, 3, 4];
 const [MAIL, REFUSED] = [1, 2];
@@ -24,6 +24,8 @@ export class Station {
   isSilent = false;
   /** Whether the next HELLO is answered with RESET. */
   resetsNext = false;
+  /** The host's numbers that the next WELCOME reports as lost. */
+  readonly absent: number[] = [];
   /** The number up to which a PONG reports the host's messages as replicated. */
   safe = 0;
   /** The items of the host's stream, without their ids. */
@@ -79,21 +81,22 @@ export class Station {
       this.resetsNext = false;
       void socket.say([13, frame[5], received.splice(0).length]);
     } else if (frame[0] === HELLO) {
-      const [epoch, at] = [frame[5], frame[8]];
+      // A message's position is its number, so the token tells where the session starts.
+      const [acked, given] = ((frame as unknown[])[11] ?? []) as number[][];
+      const [epoch, at] = [frame[5], given?.[1] ?? 0];
       this.sessions++;
       this.session = { socket, epoch, sent: at };
-      this.acknowledged = at;
-      const rest = [1 << 18, 512, [], [1, 0], [], [], 1e15, null, EMPTY, 0, true];
-      void socket.say([93, 1 << 20, true, true], [8, [1, 3], epoch, received.length, false, at, ...rest]);
+      this.acknowledged = acked?.[1] ?? 0;
+      void socket.say(...opening(frame, at, { lastNumber: received.length, absent: this.absent.splice(0) }));
       this.mail();
     } else if (frame[0] === DATA) {
       const number = frame[2];
       received[number - 1] ??= decodeText(frame[5] as never);
-      this.acknowledged = frame[3];
+      this.acknowledged = Math.max(this.acknowledged, frame[3]);
       if (received[number - 1]?.startsWith("refuse")) void socket.say([95, frame[1], number, 1, 1000 + number, "no"]);
       void socket.say([10, frame[1], number, 1, 1000 + number]);
     } else if (frame[0] === ACK || frame[0] === PING) {
-      this.acknowledged = frame[2];
+      this.acknowledged = ((frame as unknown[])[3] as number[] | undefined)?.[1] ?? 0;
       if (frame[0] === PING) void socket.say([11, mails.length, this.safe, [], 0, 0, EMPTY, 0, [], mails.length]);
     }
   }

@@ -7,7 +7,7 @@ import { OPTIONS } from "./client-station.js";
 import { Origin, textOf } from "./client-tabs.js";
 import { CREDENTIAL, ScriptedPlatform } from "./scripted.js";
 
-const [RESET, REPLACED, FATES] = [13, 15, 23];
+const [RESET, REPLACED, NO_SESSION] = [13, 15, 17];
 /** Unlike that of `OPTIONS`, this gives each incarnation another number. */
 const randomBytes = (size: number) =>
   size === 4 ? crypto.getRandomValues(new Uint8Array(4)) : (OPTIONS.randomBytes?.(size) as Uint8Array);
@@ -42,7 +42,9 @@ test("a refused message keeps its body, and a stored one is deleted once every s
   await second.flush();
   assert.deepEqual(await listOf(second), ["refused refuse this"]);
   origin.station.refuseLate(receipts[1]?.key ?? null);
-  origin.station.say([FATES, origin.station.sessions, [3]]);
+  await origin.pass(1);
+  origin.station.absent.push(3);
+  origin.station.say([NO_SESSION]);
   await origin.pass(1);
   origin.station.safe = 4;
   await origin.pass(300);

@@ -14,7 +14,7 @@ const ROUNDS = 20;
 const STEPS = 50;
 const ODD = [0, 1, 2, -1, 1023, 2 ** 32 - 1, -(2 ** 32), 2 ** 40 - 1, 2 ** 53, 2 ** 63, "", "ada", null, true, []];
 /** By kind, the index of the epoch. */
-const EPOCH_AT: Record<number, number> = { 8: 2, 10: 1, 13: 1, 22: 1, 23: 1, 25: 1, 95: 1 };
+const EPOCH_AT: Record<number, number> = { 8: 2, 10: 1, 13: 1, 22: 1, 25: 1, 95: 1 };
 const [WELCOME, MSG, LIVE_MSG] = [8, 9, 28];
 const FRAMES = DOWN.map(({ bytes }) => decode(bytes) as unknown[]);
 /** These end the membership, and with it a round. */
@@ -57,7 +57,11 @@ test("no sequence of authentic frames stops the agent or spoils its state", asyn
       const kind = frame[0] as number;
       const epochAt = EPOCH_AT[kind];
       if (epochAt) frame[epochAt] = agent.status.epoch;
-      if (kind === WELCOME) frame[3] = 0;
+      if (kind === WELCOME) {
+        // The agent declines a WELCOME without `lifetimes`, which most vectors omit.
+        frame = [...frame, ...[null, new Uint8Array(), 0].slice(frame.length - 13)];
+        [frame[3], frame[16]] = [0, true];
+      }
       if (kind === MSG) frame[2] = position + (frame[2] as number) - (frame[1] as number);
       if (kind === MSG || kind === LIVE_MSG) frame[1] = position;
       for (let tries = random.below(6); tries > 0; tries--) {

@@ -20,15 +20,21 @@ const mailFor = (seconds: number) => [
 ];
 const live = (n: number, seconds: number) => [28, 0, [n, 1], "bob", 7, 1, "", 60e6, START + seconds * 1e6, EMPTY];
 
-/** Return an agent whose next PING is due in 240 s. */
+/** Answer the pings that follow traffic, until there is none for `quiet` seconds. Return the clock's reading. */
+async function answerPings(time: Time, socket: ScriptedSocket, seconds: number, quiet: number) {
+  for (;;) {
+    socket.frames.length = 0;
+    seconds += await time.pass(quiet, () => sent(socket, PING).length === 1);
+    if (!sent(socket, PING).length) return seconds;
+    await socket.say(pong(seconds));
+  }
+}
+
+/** Return an agent that has been idle for 20 s of the 240 s until its next PING. */
 async function idle(t: TestContext) {
   const time = new Time(t);
   const scene = await attached(t);
-  const seconds = await time.pass(60, () => sent(scene.socket, PING).length === 1);
-  await scene.socket.say(pong(seconds));
-  await time.pass(20);
-  assert.equal(sent(scene.socket, PING).length, 1);
-  return { ...scene, time, seconds: seconds + 20 };
+  return { ...scene, time, seconds: await answerPings(time, scene.socket, 0, 20) };
 }
 
 for (const how of ["step", "freeze"] as const) {
@@ -36,7 +42,7 @@ for (const how of ["step", "freeze"] as const) {
     const { agent, socket, platform, time } = await idle(t);
     time[how](3600);
     await agent.send("bob", "awake");
-    assert.equal(sent(socket, PING).length, 2);
+    assert.equal(sent(socket, PING).length, 1);
     assert.ok((await time.pass(300, () => platform.socket !== socket)) < 3);
   });
 }
@@ -79,13 +85,13 @@ for (const isSleep of [false, true]) {
   });
 }
 
-test("with a token, reports replace the pings between them until the host asks something", async (t) => {
+test("reports replace the pings between them until the host asks something", async (t) => {
   const time = new Time(t);
   const { agent, platform } = await attached(t);
   agent.networkChanged();
   await settle();
   const { socket } = platform;
-  await socket.welcome(-1, [[0, 0], [0, 0], 0]);
+  await socket.welcome(-1);
   const pingsAfterMessage = async (seconds: number) => {
     const { number } = await agent.send("bob", "x");
     await socket.say([UACK, agent.status.epoch, number, 1, number]);
@@ -105,15 +111,14 @@ test("with a token, reports replace the pings between them until the host asks s
 });
 
 test("the idle ping shortens behind a proxy that drops idle connections, until the network changes", async (t) => {
-  const { agent, socket, platform, time } = await idle(t);
+  const { agent, socket, platform, time, seconds } = await idle(t);
   await time.pass(40);
   socket.close();
   await settle();
   await platform.socket.welcome();
   assert.equal(agent.status.pingIdle, 20);
-  await time.pass(60, () => sent(platform.socket, PING).length === 1);
-  await platform.socket.say(pong(70));
-  assert.equal(await time.pass(300, () => sent(platform.socket, PING).length === 2), 20);
+  await answerPings(time, platform.socket, seconds + 40, 15);
+  assert.equal(await time.pass(300, () => sent(platform.socket, PING).length === 1), 5);
   agent.networkChanged();
   assert.equal(agent.status.pingIdle, 240);
 });
@@ -121,7 +126,7 @@ test("the idle ping shortens behind a proxy that drops idle connections, until t
 test("live messages that arrive late are paused until a PONG shows that the link is empty", async (t) => {
   const time = new Time(t);
   const { socket } = await attached(t);
-  await time.pass(1);
+  await time.pass(0.5);
   await socket.say(live(1, 0));
   assert.deepEqual(sent(socket, LIVE_FLOW), []);
   await time.pass(2);

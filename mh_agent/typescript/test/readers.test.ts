@@ -201,7 +201,7 @@ test("catchUp and drain wait for an event that a loop has had since an earlier s
     await agent.suspend();
     agent.resume();
     await settle();
-    await platform.socket.welcome(at, [[0, at], [0, at], 0]);
+    await platform.socket.welcome(at);
   };
   await reattach(0);
   await platform.socket.say(mail("makes the token valid", "slow"));

@@ -75,6 +75,23 @@ export class MemoryStore implements Store {
   async close() {}
 }
 
+interface WelcomeChanges {
+  grant?: unknown[] | null;
+  lastNumber?: number;
+  absent?: number[];
+  lifetimes?: boolean;
+}
+
+/** Return the frames that answer a HELLO, and that take the stream to position `at`. */
+export function opening(hello: unknown[], at: number, changes: WelcomeChanges): unknown[][] {
+  const [, given = [0], past = [0]] = (hello[11] ?? []) as number[][];
+  const { grant = [given, past, 0], lastNumber = 0, absent = [], lifetimes = true } = changes;
+  const start = grant ? -1 : at;
+  const rest = [1 << 18, 512, [], [1, 0], absent, [], 1e15, grant, EMPTY, 0, lifetimes];
+  const skip = at > start ? [[9, start, at, []]] : [];
+  return [[93, 1 << 20, true, true], [8, [1, 7], hello[5], lastNumber, false, start, ...rest], ...skip];
+}
+
 export class ScriptedSocket implements Socket {
   binaryType = "";
   isClosed = false;
@@ -114,13 +131,12 @@ export class ScriptedSocket implements Socket {
     await settle();
   }
 
-  /** Answer the HELLO with a session that starts after position `at`. A `grant` gives it a resume token. */
-  welcome(at = 0, grant: unknown[] | null = null) {
-    const epoch = this.frames[0]?.[5];
-    return this.say(
-      [93, 1 << 20, true, true],
-      [8, [1, 3], epoch, 0, false, at, 1 << 18, 512, [], [1, 0], [], [], 1e15, grant, EMPTY, 0, true],
-    );
+  /**
+   * Answer the HELLO with a session whose stream then stands at position `at`. Its grant continues the token that the
+   * host has presented, unless `changes` withholds it.
+   */
+  welcome(at = 0, changes: WelcomeChanges = {}) {
+    return this.say(...opening(this.frames[0] ?? [], at, changes));
   }
 
   private emit(type: string, event: object) {

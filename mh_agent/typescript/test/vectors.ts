@@ -67,7 +67,7 @@ function adapted(record: Record<string, unknown>): object {
 const kindOf = (bytes: Uint8Array) => (bytes[1] === 24 ? bytes[2] : bytes[1]) ?? 0;
 /** Runs, the kinds 96 and 97, are optional, and this agent sends none. */
 const UP_KINDS = [1, 2, 3, 4, 5, 6, 21, 24, 26, 27, 90, 91, 98];
-const DOWN_KINDS = [8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 22, 23, 25, 28, 29, 92, 93, 94, 95, 99];
+const DOWN_KINDS = [8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 22, 25, 28, 29, 92, 93, 94, 95, 99];
 export const UP = VECTORS.filter(({ bytes }) => UP_KINDS.includes(kindOf(bytes)));
 export const DOWN = VECTORS.filter(({ bytes }) => DOWN_KINDS.includes(kindOf(bytes)));
 export const MISSING_KINDS = [...UP_KINDS, ...DOWN_KINDS].filter(

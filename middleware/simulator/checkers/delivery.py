@@ -50,7 +50,7 @@ class DeliveryChecker:
         """By label: the lowest of the addressee's `lives` at the time of sending."""
         self.losses = losses
         self.resends: Resends | None = None
-        """The record of messages that entered the log twice, if hosts can fail over in this run."""
+        """The record of messages that entered the log twice. Without it, none is excused as such."""
         self.lifetimes: Lifetimes | None = None
         """The rules for lifetimes, if messages can have one in this run."""
         self._rules: dict[str, Callable[..., None]] = {
@@ -234,8 +234,8 @@ class DeliveryChecker:
         if label not in self.by_label:
             raise Violation("never sent", [f"{host} received {label}, which nobody has sent"])
         identity = self.current[host]
-        is_old_agent = self.losses is not None and self.losses.is_old_agent(host)
-        if label in identity.delivered and not (is_old_agent and self._was_resent_after_loss(label, host)):
+        had_no_token = self.losses is not None and self.losses.had_no_token(host)
+        if label in identity.delivered and not (had_no_token and self._was_resent_after_loss(label, host)):
             how = "acknowledged" if identity.delivered[label] else "not acknowledged"
             first = f"{host} had received {label} at {identity.delivered_at[label]} us (since {how})"
             raise Violation("twice", [first, f"{host} received it again at {time} us"])
@@ -268,7 +268,7 @@ class DeliveryChecker:
         """Return whether `message` must be delivered to this identity, provided that it entered the system."""
         if message.label in identity.inherited or message.time < identity.excused_before or identity.joining:
             return False
-        if self.lifetimes is not None and self.lifetimes.may_skip(message, identity.host):
+        if self.lifetimes is not None and self.lifetimes.may_skip(message):
             return False
         if message.topic is not None:
             return self.topics.must_receive(message, identity)
@@ -311,7 +311,8 @@ class DeliveryChecker:
     def _is_refusal_under_way(self, message: Sent) -> bool:
         """Return whether a station has refused a direct message whose addressee had expired.
 
-        An old agent learns of that only from its stream. If it never does, `finish` reports the message as lost.
+        The sender may miss REJECTED, and then learns of that from its stream. If it never does,
+        `finish` reports the message as lost.
         """
         if self.resends is None or message.to is None or not self.resends.is_refused(message.label):
             return False
@@ -414,7 +415,7 @@ class DeliveryChecker:
             if message.known is False:
                 return message.refused
             settled = message.refused or message.delivered_to_any or message.topic is not None
-            settled = settled or (self.lifetimes is not None and self.lifetimes.may_skip(message, message.to or ""))
+            settled = settled or (self.lifetimes is not None and self.lifetimes.may_skip(message))
             if message.known is None and message.to in self.current and not self._gaps_allowed:
                 addressee = self.current[message.to]
                 missed = not addressee.first or message.time < addressee.last_gap

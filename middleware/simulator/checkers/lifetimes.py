@@ -14,15 +14,13 @@ class Lifetimes:
     """The rules for messages with a lifetime."""
 
     now: Callable[[], int]
-    understands: Callable[[str], bool]
-    """Returns whether a host's agent understands lifetimes. Other agents must receive a message however late."""
     early: int
     late: int
     """The most by which the errors of clocks and the delays of frames can shorten and extend a lifetime."""
 
-    def may_skip(self, message: Sent, host: str) -> bool:
-        """Return whether `host` need not receive the message any more."""
-        return message.is_unsent or (self.may_have_expired(message) and self.understands(host))
+    def may_skip(self, message: Sent) -> bool:
+        """Return whether hosts need not receive the message any more."""
+        return message.is_unsent or self.may_have_expired(message)
 
     def may_have_expired(self, message: Sent) -> bool:
         """Return whether a station or an agent may regard the message as expired."""
@@ -33,7 +31,7 @@ class Lifetimes:
         received = f"{host} received {message.label} at {self.now()} us"
         if message.is_unsent:
             raise Violation("expired and delivered", [f"{message.host} was notified that it has expired", received])
-        if 0 < message.expires < self.now() - self.late and self.understands(host):
+        if 0 < message.expires < self.now() - self.late:
             raise Violation("late", [f"{message.label} expired at {message.expires} us", received])
 
     def unsent(self, message: Sent) -> None:

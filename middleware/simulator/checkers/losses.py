@@ -22,14 +22,15 @@ class Losses:
     @property
     def copied(self) -> bool:
         """Whether every acknowledged message must survive: it was at two stations, and only one station is lost."""
-        return self._copies > 1 and len(self._group.lost) == 1
+        group = self._group
+        if len(group.lost) != 1:
+            return False
+        return not group.stations[group.lost[0]].had_one_copy if self._copies == AUTO_COPIES else self._copies > 1
 
     @property
     def may_lose_delivered(self) -> bool:
         """Whether a delivered message may have had its only copy at a lost station."""
-        group = self._group
-        has_shrunk = self._copies == AUTO_COPIES and len(group.ended) > 1
-        return self._copies == 1 or len(group.lost) > 1 or has_shrunk
+        return self.is_any_lost and not self.copied
 
     @property
     def is_any_lost(self) -> bool:
@@ -38,13 +39,14 @@ class Losses:
 
     @property
     def may_notify_all(self) -> bool:
-        """Whether every host may be notified of a gap: a loss met one copy, or the removal of another station."""
+        """Whether every host may be notified of a gap: one copy was possible, or another station was removed too."""
         group = self._group
-        return self.is_any_lost and (self._copies == 1 or len(group.ended) > 1)
+        allowed_one_copy = any(node.allowed_one_copy for node in group.stations.values())
+        return self.is_any_lost and (allowed_one_copy or len(group.ended) > 1)
 
-    def is_old_agent(self, host: str) -> bool:
-        """Return whether the host's agent has no resume token, so that it cannot recognise a resent message."""
-        return not self._group.named[host].offers_token
+    def had_no_token(self, host: str) -> bool:
+        """Return whether the host began without a resume token, so that it may not recognise a resent message."""
+        return self._group.named[host].began_without_token
 
     def _cut(self, slot: int) -> int | None:
         """Return the last surviving number of a lost station's stream, or None if no station has settled it yet."""

@@ -16,7 +16,7 @@ from roamcast.middleware.simulator.nodes.station import StationNode
 class ReplicaChecker:
     """Sees every write of every station as it becomes durable."""
 
-    def __init__(self, stations: Mapping[int, StationNode], resends: Resends | None = None) -> None:
+    def __init__(self, stations: Mapping[int, StationNode], resends: Resends) -> None:
         self._stations = stations
         self._resends = resends
 
@@ -26,8 +26,7 @@ class ReplicaChecker:
         for write in writes:
             if type(write) is PutRow:
                 self._compare(write.row)
-                if self._resends is not None:
-                    self._resends.stored(write.row)
+                self._resends.stored(write.row)
 
     def _compare(self, row: Row) -> None:
         origin = self._stations.get(row.slot)

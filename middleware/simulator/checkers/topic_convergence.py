@@ -6,6 +6,7 @@ The functions return one sentence for each condition that does not hold yet.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.middleware.model.writes import LastValue
@@ -22,7 +23,7 @@ def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
         group.stations[slot].disk.sync()
         for topic, value in group.stations[slot].disk.state.last.items():
             other, known = found.setdefault(topic, (slot, value))
-            if (known.order, known.slot, known.n) != (value.order, value.slot, value.n) and topic < PRESENCE:
+            if replace(known, position=0) != replace(value, position=0) and topic < PRESENCE:
                 left.append(f"topic {topic}: station {slot} has {value}, station {other} {known}")
             elif known.order != value.order:
                 left.append(f"topic {topic}: station {slot} has {value.order}, station {other} {known.order}")
@@ -42,6 +43,19 @@ def _may_be_lacking(value: LastValue, checker: DeliveryChecker) -> bool:
     return resends.is_disputed(label) or (lifetimes is not None and lifetimes.may_have_expired(checker.by_label[label]))
 
 
+def _was_resent(value: LastValue, checker: DeliveryChecker) -> bool:
+    resends = checker.resends
+    label = None if resends is None else resends.label_of((value.slot, value.n))
+    return resends is not None and label is not None and resends.was_resent(label)
+
+
+def _restamped(value: LastValue, checker: DeliveryChecker) -> str | None:
+    """Return the label of the value's message if its entries have different timestamps, because of a wrong clock."""
+    resends = checker.resends
+    label = None if resends is None else resends.label_of((value.slot, value.n))
+    return label if resends is not None and label is not None and resends.was_restamped(label) else None
+
+
 def _outdated(topic: str, value: LastValue | None, checker: DeliveryChecker) -> list[str]:
     """Describe a retained message that a host has received, if it causally follows the one that the stations keep."""
     label = None if value is None or checker.resends is None else checker.resends.label_of((value.slot, value.n))
@@ -55,14 +69,20 @@ def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], 
     if not topics or left:
         return left
     reported = {}
+    resent = set()
+    restamped = {}
     for name, number in topics.items():
         if (value := values.get(number)) is not None and not _may_be_lacking(value, checker):
             timestamp, slot, _ = value.order
             reported[name] = ((timestamp, slot), value.cleared)
+            if _was_resent(value, checker):
+                resent.add(name)
+            if label := _restamped(value, checker):
+                restamped[name] = label
     for name, number in topics.items():
         left += _outdated(name, values.get(number), checker)
     for name in names:
-        differing = checker.topics.differing(checker.current[name], reported, by_slot=not group.may_fail_over)
+        differing = checker.topics.differing(checker.current[name], reported, resent, restamped)
         left += [differing] if differing else []
     return left
 

@@ -8,7 +8,7 @@ family. See docs/internals/subscriptions.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NoReturn, Protocol
 
@@ -251,10 +251,18 @@ class TopicChecker:
         later = (known for known in received if known.past.get(message.sender, 0) >= message.index)
         return next((known.label for known in later if known is not message and not self._is_gone(known)), None)
 
-    def differing(self, identity: Identity, values: dict[str, tuple[Stamp, bool]], by_slot: bool = True) -> str | None:
+    def differing(
+        self,
+        identity: Identity,
+        values: dict[str, tuple[Stamp, bool]],
+        resent: Collection[str] = (),
+        restamped: dict[str, str] | None = None,
+    ) -> str | None:
         """Describe a topic whose retained message the host lacks, or return None.
 
-        `values`: topic -> (stamp, cleared). Without `by_slot`, only the clock of a stamp is compared.
+        `values`: topic -> (stamp, cleared). For the topics in `resent`, only the clock of a stamp is compared, because
+        the message has entered the log at two stations. `restamped` has the label of each message whose two entries
+        differ in the clock too. The host must have that very message.
         """
         seen = self.of(identity)
         for topic, (stamp, cleared) in values.items():
@@ -266,7 +274,8 @@ class TopicChecker:
                 continue  # it disappeared with a lost station
             known_timestamp, _ = known
             timestamp, _ = stamp
-            is_same = known == stamp if by_slot else known_timestamp == timestamp
+            is_same = known_timestamp == timestamp if topic in resent else known == stamp
+            is_same = is_same or (restamped is not None and restamped.get(topic) == label)
             if not is_same and not (cleared and known < stamp):
                 return f"{identity.host} has {label} {known} as newest of {topic}; stations have {stamp}"
         return None

@@ -25,9 +25,6 @@ class Group:
     forgotten: dict[int, int] = field(default_factory=dict)
     """Number of each revoked host whose record the configuration has deleted -> the time of the deletion."""
 
-    may_fail_over: bool = False
-    """Whether a message can enter the log at two stations. Its timestamp is the same in both, but not its slot."""
-
     @property
     def slots(self) -> tuple[int, ...]:
         """Slots of the stations that have not ended."""

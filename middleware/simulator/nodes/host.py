@@ -28,7 +28,7 @@ from roamcast.middleware.mobile_host.effects import (
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
-from roamcast.middleware.model.host_frames import VERSION_1_1, VERSION_1_7, DownFrame, UpFrame
+from roamcast.middleware.model.host_frames import DownFrame, UpFrame
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
@@ -75,10 +75,8 @@ class HostNode:
         """Whether the membership has ended, at the host's request or by a revocation."""
         self.is_revoked = False
         self._wants_to_leave = False
-        self.offers_token = False
-        """Whether the agent supports the resume token. Otherwise it behaves like one of release 0.1.0."""
-        self.offers_wildcards = False
-        """Whether the agent supports wildcards. With either, it offers the current host link."""
+        self.began_without_token = False
+        """Whether the stations have withheld the host's resume token at first."""
         self.kill_in: int | None = None
         """If set, the process is killed after this many more effects."""
         self.behaviour = behaviour
@@ -114,11 +112,6 @@ class HostNode:
         """Slot of the station that enrolled the host."""
         return self.number >> 32
 
-    @property
-    def is_current(self) -> bool:
-        """Whether the agent offers the current host link, and so understands lifetimes."""
-        return self.offers_token or self.offers_wildcards
-
     def _instant(self) -> Instant:
         """Read the clocks. Every start is a reboot, and the wall clock is decades wrong."""
         return Instant(str(self.boot), self._world.now - self._zero, self._world.now)
@@ -149,7 +142,6 @@ class HostNode:
             image=self.disk.load(),
             settings=self._settings,
             rng=Random(self._rng.random()),
-            version=VERSION_1_7 if self.is_current else VERSION_1_1,
             opened=self._instant(),
         )
 
@@ -236,9 +228,8 @@ class HostNode:
 
     def _receive(self, call: Callable[[AgentCore], None]) -> None:
         """Run `call`, which passes a frame to the core. A token is saved before the application sees the frame."""
-        self.act(call, pump=not self.offers_token)
-        if self.offers_token:
-            self.act(None)
+        self.act(call, pump=False)
+        self.act(None)
 
     def _later(self, action: Callable[[], None], boot: int | None = None) -> None:
         """Run `action` now, or at the end of a freeze. It is dropped if the process restarts first."""

@@ -1,4 +1,4 @@
-"""A simulated host whose driver runs several handshakes at once and offers host link 1.3, as the real agent does."""
+"""A simulated host whose driver runs several handshakes at once, as the real agent does."""
 
 from __future__ import annotations
 
@@ -22,11 +22,10 @@ class Silence(NamedTuple):
 
 
 class RacingHost(HostNode):
-    """Takes the arguments of `HostNode`. With `extended` off, it hides handshakes from the core and speaks 1.1."""
+    """Takes the arguments of `HostNode`."""
 
-    def __init__(self, *arguments: Any, extended: bool) -> None:
+    def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._extended = self.offers_token = extended
         self.silences: list[Silence] = []
         """The silence before each time that the agent gave up a connection."""
         self._waiting_since: int | None = None
@@ -78,7 +77,7 @@ class RacingHost(HostNode):
 
     def _close_except(self, keep: Container[int]) -> None:
         for number in list(self._connections):
-            if number not in keep or not self._extended:
+            if number not in keep:
                 self._radio.close(self._connections.pop(number))
 
     def _send(self, frame: UpFrame) -> None:
@@ -94,7 +93,7 @@ class RacingHost(HostNode):
         self._established.add(connection)
         while connection is self.connection and self._queued:
             self._send(self._queued.pop(0))
-        if self._extended and (number := self._number_of(connection)) is not None:
+        if (number := self._number_of(connection)) is not None:
             self.act(lambda core: core.connection_changed(ConnectionEvent(number, "established")))
 
     def _cut(self, connection: Connection, reason: str) -> None:

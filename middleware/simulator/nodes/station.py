@@ -28,11 +28,9 @@ from roamcast.middleware.model.effects import (
     SlotGiven,
 )
 from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
-from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.settings import Settings
-from roamcast.middleware.model.station_frames import PeerFrame
+from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, PutStart
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
 from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item
@@ -48,7 +46,7 @@ from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.late_configuration import LateConfiguration
 from roamcast.middleware.simulator.nodes.station_faults import Crash, DiskFull, Halted, StationFaults
-from roamcast.middleware.state.locations import Placement
+from roamcast.middleware.simulator.nodes.stored_forms import StoredForms
 from roamcast.middleware.state.log_events import begin_log
 from roamcast.middleware.state.restatement import Restatement
 from roamcast.middleware.station.core import StationCore
@@ -67,11 +65,6 @@ def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
 def _revocation_inputs(host: int) -> tuple[tuple[str, tuple[int]], ...]:
     """Return the inputs by which the configuration marks a host as revoked and erased."""
     return ("revoke", (host,)), ("erase", (host,))
-
-
-def header_only(row: Row, view: View) -> frozenset[int]:
-    """Place no body at any peer, so that every station that needs one must pull it."""
-    return frozenset()
 
 
 class StationNode:
@@ -119,8 +112,13 @@ class StationNode:
         self._restatement: Restatement | None = None
         self.known: dict[int, str] = {}
         """The hosts in the station's registry: number -> name."""
-        self.placement: Placement | None = None
-        """The placement policy of the core, from its next start on; None for the default."""
+        self.stored_forms: StoredForms | None = None
+        """Makes the station leave hosts without tokens and entries without bodies; None for the station as it is."""
+        self.had_one_copy = False
+        """Whether the station has ever been ready to confirm an entry that only it had."""
+        self.allowed_one_copy = False
+        """Whether it has ever been in a group whose stations may do that."""
+        self._can_store = True
         self.core: StationCore | None = None
         self._world = world
         self._trace = trace
@@ -133,6 +131,7 @@ class StationNode:
         self._inbox: list[tuple[str, tuple[Any, ...]]] = []
         self._actions: list[Callable[[StationCore], None]] = []
         self._forgetting: list[int] = []
+        self._erased: set[str] = set()
         """The hosts whose record has left the configuration, and whose state may still be on the disk."""
         self._tick_at: int | None = None
         self._timers_at: int | None = 0
@@ -182,8 +181,10 @@ class StationNode:
             settings=self.settings,
             image=self.disk.load(),
             encode_item=encode_item,
-            placement=self.placement,
         )
+        if self.stored_forms is not None:
+            self.stored_forms.withhold_tokens(self.core)
+        self.core.set_can_store(self._can_store)
         self.core.set_secret(b"%d" % self.slot)
         if self._late is not None:
             self.core.set_catch_up(self._late.state)
@@ -197,6 +198,8 @@ class StationNode:
             self.put(method, *arguments)
         if self._forgetting:
             self.put("forget", tuple(self._forgetting))
+        if self._erased:
+            self.in_next_tick(self._erase_retained)
         self._unlogged = []
         if not self.log and self.core.joining_station is None:
             begin_log(self.core.station)
@@ -209,12 +212,6 @@ class StationNode:
         self._configuration.append((method, arguments))
         if self.up:
             self.put(method, *arguments)
-
-    def reconfigure(self, settings: Settings) -> None:
-        """Replace the settings, now and for every later start."""
-        self.settings = settings
-        if self.up:
-            self.put("configure", settings)
 
     def serves(self) -> bool:
         """Return whether the station accepts hosts, according to its disk."""
@@ -315,8 +312,16 @@ class StationNode:
         self.put("receive_host", connection.number, connection.host.number, frame)
 
     def receive_peer(self, slot: int, frame: PeerFrame) -> None:
-        """Queue a frame from a peer station."""
-        self.put("receive_peer", slot, frame)
+        """Queue a frame from a peer station. Entries are discarded while the disk is full."""
+        if self._can_store or not isinstance(frame, DataBatch):
+            self.put("receive_peer", slot, frame)
+
+    def set_can_store(self, can_store: bool) -> None:
+        """Fill the disk, so that only its reserve is left for small writes, or free it again."""
+        if can_store != self._can_store:
+            self._can_store = can_store
+            if self.up:
+                self.put("set_can_store", can_store)
 
     def peer_lost(self, slot: int) -> None:
         """Queue the notification that the connection to a peer has closed."""
@@ -341,6 +346,16 @@ class StationNode:
         self.configure("revoke", number)
         if erases:
             self.configure("erase", number)
+            self._erased.add(self.known.get(number, ""))
+            self.in_next_tick(self._erase_retained)
+
+    def _erase_retained(self, core: StationCore) -> None:
+        """Delete the retained messages that erased hosts have sent before, as the station's eraser does."""
+        for topic in core.topics_with_unknown_sender():
+            if (message := core.retained_message(topic)) is not None:
+                payload = message.item or self._load(message.slot, message.n)
+                if decode_item(payload).sender in self._erased:
+                    core.erase_retained(topic)
 
     def forget(self, number: int) -> None:
         """Remove a revoked host from the configuration, and let the core delete its state."""
@@ -396,6 +411,7 @@ class StationNode:
             self._trace.note("disk full", self.slot)
             self.disk.sync()  # keep the earlier commits
             self._build()
+            self.put("commit_has_failed")
         if self._renewing:
             self._renewing = False
             self.disk.sync()
@@ -433,6 +449,8 @@ class StationNode:
         if is_due or not (has_only_frames and core.is_routine):  # as in a real station
             core.expire()
         effects = core.flush()
+        self.had_one_copy |= core.copies < 2
+        self.allowed_one_copy |= not (core.is_joining or core.station.fifo.guarantees_copy)
         self._full.clear()
         if self.faults.one_by_one:
             for effect in effects:
@@ -508,7 +526,7 @@ class StationNode:
                     self.check_delivery(self.core, [self._channels[channel].host for channel in channels], frame)
                 for channel in channels:
                     if channel not in self._full:
-                        self._send_host(channel, self._as_of_now(channel, frame))
+                        self._send_host(channel, self._as_of_now(frame))
             case DeliverRetained():
                 self._send_page(effect)
             case SendHost(channel, frame):
@@ -522,7 +540,8 @@ class StationNode:
                 self.disk.sync()
                 assert self.core is not None
                 for peer in self.core.station.fifo.peers if to is None else to:
-                    self._wired.send(self.slot, peer, on_the_wire(frame, self._load))
+                    sent = frame if self.stored_forms is None else self.stored_forms.first_send(frame, peer)
+                    self._wired.send(self.slot, peer, on_the_wire(sent, self._load))
             case CloseChannel(channel):
                 self._channels[channel].dropped = True
             case Reject(_, code, text):
@@ -549,14 +568,13 @@ class StationNode:
         if self.check_delivery is not None and self.core is not None:
             self.check_delivery(self.core, [self._channels[effect.channel].host], frame)
         if effect.channel not in self._full:
-            self._send_host(effect.channel, self._as_of_now(effect.channel, frame))
+            self._send_host(effect.channel, self._as_of_now(frame))
 
-    def _as_of_now(self, channel: Any, frame: Msg | RetainedPage) -> Msg | RetainedPage:
-        """Return the frame with placeholders for its expired messages, if the channel's agent understands them."""
+    def _as_of_now(self, frame: Msg | RetainedPage) -> Msg | RetainedPage:
+        """Return the frame with placeholders for its expired messages."""
         assert self.core is not None
         station = self.core.station
-        session = station.channels.get(channel)
-        if session is None or not any(item.expires for _, item in frame.entries) or not session.features.lifetimes:
+        if not any(item.expires for _, item in frame.entries):
             return frame
         return replace(frame, entries=tuple((at, item.as_of(station.wall)) for at, item in frame.entries))
 

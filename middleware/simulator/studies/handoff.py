@@ -34,18 +34,13 @@ PANELS: dict[str, tuple[str, Callable[[Measured], float]]] = {
 
 
 def study_handoff(seeds: range, progress: Progress) -> StudyResult:
-    """Tabulate and chart each variable, with failover off and on."""
-    loads = dict.fromkeys(
-        _scaled(variable, factor, failover)
-        for failover in (False, True)
-        for variable in VARIABLES
-        for factor in FACTORS
-    )
+    """Tabulate and chart each variable."""
+    loads = dict.fromkeys(_scaled(variable, factor) for variable in VARIABLES for factor in FACTORS)
     progress.total = len(loads) * len(seeds)
     sums = {load: Measured() for load in sorted(loads, key=_order)}
     violations = []
     for load, measured in sums.items():
-        activity = f"{load.hosts} hosts, {load.stations} stations, {load.rate}/s, failover {_switch(load.failover)}"
+        activity = f"{load.hosts} hosts, {load.stations} stations, {load.rate}/s"
         for seed in progress.track(seeds, activity):
             try:
                 measured.add(HandoffRun(load, seed).run(DURATION))
@@ -58,17 +53,13 @@ def study_handoff(seeds: range, progress: Progress) -> StudyResult:
     return StudyResult("\n".join(lines), stacked([_chart(title, sums, span) for title in PANELS]), bool(violations))
 
 
-def _scaled(variable: str, factor: float, failover: bool) -> Load:
-    return replace(BASE, failover=failover, **{variable: round(factor * getattr(BASE, variable))})
+def _scaled(variable: str, factor: float) -> Load:
+    return replace(BASE, **{variable: round(factor * getattr(BASE, variable))})
 
 
-def _order(load: Load) -> tuple[bool, list[bool]]:
+def _order(load: Load) -> list[bool]:
     """Return the sort key that puts the base load first, and then groups the others by their variable."""
-    return load.failover, [getattr(load, variable) != getattr(BASE, variable) for variable in reversed(VARIABLES)]
-
-
-def _switch(is_on: bool) -> str:
-    return "on" if is_on else "off"
+    return [getattr(load, variable) != getattr(BASE, variable) for variable in reversed(VARIABLES)]
 
 
 def _head(span: str) -> list[str]:
@@ -78,8 +69,8 @@ def _head(span: str) -> list[str]:
         f"A host moves every {STAY // SECOND} s on average. Host links take {radio}, and station links {wired}.",
         "steady, moving: from send to delivery, without and with a handoff of either host; held: the wait for ordering",
         "at a station; handoff: from the move to WELCOME; buffer: log entries per station; wired, radio: frames",
-        "                              |           mean delay, ms         |    buffer   |          per handoff",
-        "failover hosts stations  rate | steady   held   moving   handoff |  mean   max | wired  radio  PROGRESS moves",
+        "                      |           mean delay, ms         |    buffer   |          per handoff",
+        " hosts stations  rate | steady   held   moving   handoff |  mean   max | wired  radio  PROGRESS moves",
     ]
 
 
@@ -89,7 +80,7 @@ def _line(load: Load, measured: Measured) -> str:
     )
     wired, radio, entries = map(measured.per_handoff, (measured.wired, measured.radio, measured.progress))
     return (
-        f"{_switch(load.failover):8}{load.hosts:6}{load.stations:9}{load.rate:6} |"
+        f"{load.hosts:6}{load.stations:9}{load.rate:6} |"
         f"{steady:7.1f}{held:7.2f}{moving:9.1f}{handoff:10.1f} |{measured.buffer.mean:6.0f}{measured.buffer.most:6} |"
         f"{wired:6.2f}{radio:7.2f}{entries:10.2f}{measured.handoff.count:6}"
     )
@@ -98,11 +89,7 @@ def _line(load: Load, measured: Measured) -> str:
 def _chart(title: str, sums: dict[Load, Measured], span: str) -> str:
     label, value = PANELS[title]
     curves: dict[str, Points] = {
-        f"{variable}, failover {_switch(failover)}": [
-            (factor, value(sums[_scaled(variable, factor, failover)])) for factor in FACTORS
-        ]
-        for failover in (False, True)
-        for variable in VARIABLES
+        variable: [(factor, value(sums[_scaled(variable, factor)])) for factor in FACTORS] for variable in VARIABLES
     }
     return line_chart(
         f"{title} ({span})",

@@ -14,7 +14,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import DownFrame, Hello, Seen, UpFrame, Wait, Welcome
 from roamcast.middleware.model.rows import Kind, MessageId
-from roamcast.middleware.model.settings import AUTO_COPIES, MS, SECOND, Settings
+from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, HandoffNack, HandoffReq, PeerFrame, SpoolPart, State
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
@@ -47,7 +47,6 @@ class Load:
     stations: int
     rate: int
     """Broadcasts per second, of all hosts together."""
-    failover: bool = False
 
 
 @dataclass(slots=True)
@@ -200,7 +199,7 @@ class HandoffRun:
     def _set_up(self) -> None:
         load = self._load
         slots = tuple(range(1, load.stations + 1))
-        settings = Settings(failover=True, copies=AUTO_COPIES) if load.failover else Settings()
+        settings = Settings()
         networks = (self._world, self._trace, self._radio, self._wired)
         for slot in slots:
             rng = stream(self._seed, f"station {slot}")
@@ -219,7 +218,6 @@ class HandoffRun:
         host = self._hosts[name] = _Host(
             self._world, self._trace, self._radio, self._stations, name, number, AgentSettings(), Behaviour(), disk, rng
         )
-        host.offers_token = True
         host.handoffs = self._measured.handoff
         self._trace.report("member", name)
         for station in self._stations.values():

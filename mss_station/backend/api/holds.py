@@ -28,9 +28,8 @@ def hold_hosts(hold: Hold, request: Request, admin: Station) -> Durable:
     request.state.subject = f"{hold.seconds} s for {','.join(hold.hosts) or 'no host'}"
     with session(admin.path, "repeat the request") as station:
         for names in list(batches(hold.hosts)) or [[]]:
-            answer = station.request({"command": "hosts hold", "hosts": names, "seconds": hold.seconds}, _refuse)
-    ignored = [f"the station {id} ignores holds until it is upgraded" for id in answer["older"]]
-    return Durable(single_copy=station.single_copy, warnings=[*station.warnings, *ignored])
+            station.request({"command": "hosts hold", "hosts": names, "seconds": hold.seconds}, _refuse)
+    return Durable(single_copy=station.single_copy, warnings=list(station.warnings))
 
 
 def _refuse() -> Json:

@@ -16,10 +16,10 @@ from roamcast.mss_station.backend.bridge.ownership import lock_key
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 
 KIND: Final = "(CASE reason WHEN 'bulk' THEN 1 ELSE 0 END)"
-"""The mark is in `reason`, because a new column would break prepared statements. Every release clears it on sending."""
+"""The mark is in `reason`, because a new column would break prepared statements. Sending clears it."""
 ORDINARY: Final = f"state || '' = 'new' AND {KIND} = 0"
 BULK: Final = f"state || '' = 'new' AND {KIND} = 1"
-"""Conditions that can use only this index; see schema_1.sql."""
+"""Conditions that can use only this index; see functions.sql."""
 DEFINITION: Final = f"outbox_new_by_kind ON roamcast.outbox ({KIND}, (id + 0)) WHERE state || '' = 'new'"
 IS_VALID: Final = "SELECT 1 FROM pg_index WHERE indexrelid = to_regclass('roamcast.outbox_new_by_kind') AND indisvalid"
 LOCK_CLASS: Final = 0x524D4349

@@ -19,6 +19,9 @@ from roamcast.transport.url_secrets import redact_urls
 Connection = psycopg.Connection[tuple[Any, ...]]
 
 DEFAULT_SCHEMA: Final = "roamcast"
+REVISION: Final = 4
+"""The revision of the schema that bridges and workers need; see schema.py."""
+MIGRATE: Final = "run `mss-station bridge --migrate` as the owner of its tables"
 CLIENT_DEFAULTS: Final = {
     "connect_timeout": "5",
     "keepalives_idle": "5",

@@ -3,7 +3,7 @@
 A row is sent only after its deletion has committed, so it is sent at most once. A row that cannot be sent at once is
 deleted too, as an agent drops a live message for which it has no session or no room.
 
-While no bridge takes the rows, insertions delete the old ones (schema_4_live.sql). The function `erase` waits for an
+While no bridge takes the rows, insertions delete the old ones (functions.sql). The function `erase` waits for an
 open transaction that has deleted one of the host's rows in this way.
 """
 
@@ -25,7 +25,7 @@ REPORT_S: Final = 1.0
 """The time in which a station's report of a drop still counts."""
 LOG_S: Final = 60.0
 IS_USABLE: Final = """
-SELECT roamcast.revision() >= 4 AND bool_and(coalesce(has_table_privilege(to_regclass(name), kind), false))
+SELECT bool_and(coalesce(has_table_privilege(to_regclass(name), kind), false))
 FROM unnest(ARRAY['roamcast.live', 'roamcast.outbox']) AS name, unnest('{SELECT, UPDATE, DELETE}'::text[]) AS kind
 """
 EXISTS: Final = "(SELECT true FROM roamcast.live ORDER BY id LIMIT 1)"
@@ -58,8 +58,8 @@ class LiveRows:
         """The messages that are not counted yet, with their times."""
         self._log_at = 0.0
 
-    def find_view(self) -> bool:
-        """Return whether the schema has the view, and the role may use it. If not, no row is taken."""
+    def check_rights(self) -> bool:
+        """Return whether the role may use the view. If not, no row is taken."""
         [(is_usable,)] = self._session.run(IS_USABLE)
         self.probe = EXISTS if is_usable else "false"
         return bool(is_usable)

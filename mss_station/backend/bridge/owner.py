@@ -150,7 +150,7 @@ class Owner:
                 self._outbox.record_origin()  # VACUUM FULL begins a new origin
             has_index = self._outbox.find_bulk_index()
             self._progress.lacks_bulk_index = not has_index
-            self._supports_long_poll = self._live.find_view() and has_index
+            self._supports_long_poll = self._live.check_rights() and has_index
         has_more = self._receive()
         self._outbox.record_due_receipts()
         status = self._agent.status

@@ -1,8 +1,10 @@
 """Create, check and migrate the schema.
 
-A bridge refuses a newer *version*. A *revision* is a change with which the bridges and workers of earlier releases keep
-working, so it is applied while they run. A function holds its number, which therefore travels with the definitions and
-not with the rows: logical replication and some dumps copy only the one or the other.
+A bridge refuses a newer *version*. A *revision* is a change with which running bridges and workers keep working, so it
+is applied while they run. A function holds its number, which therefore travels with the definitions and not with the
+rows: logical replication and some dumps copy only the one or the other.
+
+functions.sql has the current functions, and schema_N.sql has the tables, triggers and grants that revision N adds.
 """
 
 from __future__ import annotations
@@ -15,20 +17,11 @@ from typing import Final
 from psycopg import errors
 
 from roamcast.mss_station.backend.bridge import bulk_index
-from roamcast.mss_station.backend.bridge.database import Connection, Database, Unusable
+from roamcast.mss_station.backend.bridge.database import MIGRATE, REVISION, Connection, Database, Unusable
 from roamcast.mss_station.backend.bridge.ownership import lock_key
 from roamcast.transport.identity.credential import Credential
 
 VERSION: Final = 1
-FILES: Final = {
-    1: ["schema_1.sql"],
-    2: ["schema_2.sql", "schema_2_workers.sql"],
-    3: ["schema_3.sql"],
-    4: ["schema_4.sql", "schema_4_live.sql", "schema_4_wait.sql"],
-}
-REVISION: Final = max(FILES)
-REVISION_MIN: Final = 2
-"""The revision that a bridge itself needs. Later ones only add features, and lock no table."""
 MIGRATION_LOCK_CLASS: Final = 0x524D434D
 LOCK_WAIT_S: Final = 0.2
 """Well below the server's `deadlock_timeout`, so that the migration gives way and never an application."""
@@ -41,10 +34,12 @@ SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class WHERE o
 _log = logging.getLogger("roamcast.bridge")
 
 
-def migration(revision: int) -> str:
-    """Return the SQL that leads to `revision` from the one before."""
-    steps = [resources.files(__package__).joinpath(name).read_text() for name in FILES[revision]]
-    number = f"CREATE OR REPLACE FUNCTION roamcast.revision() RETURNS integer LANGUAGE sql AS 'SELECT {revision}';"
+def migration(stored: int) -> str:
+    """Return the SQL that leads from the revision `stored` to `REVISION`. An empty schema has revision 0."""
+    names = [f"schema_{revision}.sql" for revision in range(stored + 1, REVISION + 1)]
+    names.insert(0 if stored else 1, "functions.sql")  # their signatures need the first revision's tables
+    steps = [resources.files(__package__).joinpath(name).read_text() for name in names]
+    number = f"CREATE OR REPLACE FUNCTION roamcast.revision() RETURNS integer LANGUAGE sql AS 'SELECT {REVISION}';"
     return "\n".join([*steps, number, "GRANT EXECUTE ON FUNCTION roamcast.revision() TO PUBLIC;"])
 
 
@@ -79,8 +74,7 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
     """Bring the schema to `REVISION` in one transaction. Raises Unusable, psycopg.Error.
 
     Writers queue behind a migration that waits for a lock, so it soon gives up. It then yields the seconds for which
-    the caller should pause before the next attempt. A role that may not migrate gets only a warning if the schema
-    has `REVISION_MIN`.
+    the caller should pause before the next attempt.
     """
     wait_s = LOCK_WAIT_S
     while (revision := stored_revision(connection, database, credential)) < REVISION:
@@ -95,17 +89,16 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
             return
         except (errors.LockNotAvailable, errors.DeadlockDetected):
             _log.warning("migration_waits: %s", BLOCKED)
-        except (errors.InsufficientPrivilege, errors.DuplicateTable, errors.DuplicateFunction) as error:
+        except (errors.InsufficientPrivilege, errors.DuplicateTable, errors.InvalidFunctionDefinition) as error:
+            problem = "cannot be set up"
             remedy = "grant CREATE on the database, or name an empty schema of the bridge's role with --schema"
             if revision:
-                remedy = "run --migrate as the owner of its tables, and move objects of your own to another schema"
-            if revision >= REVISION_MIN:
-                kept = f"the schema {database.schema} keeps revision {revision}, which lacks the newer functions"
-                _log.warning("not_migrated: %s: %s; %s", kept, database.explain(error), remedy)
-                return
-            raise Unusable(
-                f"the schema {database.schema} cannot be set up: {database.explain(error)}; {remedy}"
-            ) from None
+                _log.error("not_migrated: the schema %s keeps revision %d", database.schema, revision)
+                problem = f"has revision {revision}, and cannot be migrated to revision {REVISION}"
+                remedy = MIGRATE
+                if not isinstance(error, errors.InsufficientPrivilege):
+                    remedy = f"move objects of your own to another schema, and {MIGRATE}"
+            raise Unusable(f"the schema {database.schema} {problem}: {database.explain(error)}; {remedy}") from None
         finally:
             if not connection.closed:
                 connection.execute("SELECT pg_advisory_unlock(%s::int, %s::int)", key)
@@ -116,15 +109,14 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
 def _apply(connection: Connection, database: Database, credential: Credential, wait_s: float) -> None:
     if revision := stored_revision(connection, database, credential):
         connection.execute(database.sql(AS_OWNER))  # or the bridge could not use what an administrator has added
-        if revision < REVISION_MIN:
+        if revision == 1:  # only the step from there changes the outbox
             connection.execute(f"SET LOCAL lock_timeout = '{wait_s}s'")
             connection.execute(database.sql("LOCK roamcast.outbox IN EXCLUSIVE MODE"))
         connection.execute(f"SET LOCAL lock_timeout = '{LOCK_WAIT_S}s'")
     # IF NOT EXISTS would need the right to create schemas even if an administrator has made this one.
     elif not connection.execute("SELECT FROM pg_namespace WHERE nspname = %s", [database.schema]).rowcount:
         connection.execute(f'CREATE SCHEMA "{database.schema}"')
-    for step in range(revision + 1, REVISION + 1):
-        connection.execute(database.sql(migration(step)))
+    connection.execute(database.sql(migration(revision)))
     if not revision:
         connection.execute(database.sql(f"CREATE INDEX {bulk_index.DEFINITION}"))
         first = "INSERT INTO roamcast.bridge (version, group_name, host) VALUES (%s, %s, %s)"

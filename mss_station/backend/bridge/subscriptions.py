@@ -55,7 +55,7 @@ class Subscriptions:
         changes = [event for event in events if isinstance(event, Subscription | StateLost)]
         for event in changes:
             if isinstance(event, StateLost) or not event.topic:
-                self._confirmed -= self._wanted  # older stations have ended them
+                self._confirmed -= self._wanted  # the later state may have ended them
                 self._ask_at.clear()
             elif event.state == "subscribed":
                 _log.info("subscribed: %s", printable(event.topic))

@@ -64,7 +64,7 @@ class Worker:
         self._claim_loop.is_stopping = True
 
     def run(self) -> None:
-        """Handle rows until `stop`. While the database or its schema is missing, log that and keep trying."""
+        """Handle rows until `stop`. While the database or a current schema is missing, log that and keep trying."""
         run_blocking(self._claim_loop.run())
 
 

@@ -44,7 +44,7 @@ def wait_for_row(url: str, table: str, body: str, state: str) -> None:
     wait(lambda: sql(url, query, body.encode(), state), f"the row {body!r} of the {table} is {state}")
 
 
-def interrupt(group: Deployment, url: str, has_revision_3: bool) -> Surface:
+def interrupt(group: Deployment, url: str) -> Surface:
     """Bring a new group and an empty database into the recorded state, and return the bridge's metrics."""
     group.create_group("ada", "bob", "cyd")
     group.admin("hosts enrol south office --out office.toml")
@@ -60,11 +60,12 @@ def interrupt(group: Deployment, url: str, has_revision_3: bool) -> Surface:
     for host in ("ada", "bob", "cyd"):
         group.attach(host, "north", acknowledge="manual")
     group.admin("topics remove north news")
-    _fill_inbox(group, url, has_revision_3)
+    _fill_inbox(group, url)
     metrics = metrics_surface(request(port, "GET", "/metrics")[1])
     _fill_outbox(group, url)
-    if has_revision_3:
-        sql(url, "SELECT roamcast.send_each(ARRAY['dee', 'eve'], 'new, to each')")
+    sql(url, "SELECT roamcast.send_each(ARRAY['dee', 'eve'], 'new, to each')")
+    sql(url, "SELECT roamcast.send_bulk(ARRAY['dee', 'eve'], 'new, in bulk')")
+    sql(url, "INSERT INTO roamcast.outbox (recipient, body, reason) VALUES ('eve', 'new, inserted as bulk', 'bulk')")
 
     group.start("north")
     group.call("submit", "ada", "send", "office", b"at the station")
@@ -97,7 +98,7 @@ def _lose_a_station(group: Deployment, url: str) -> None:
     group.admin("hosts refresh north office.toml")
 
 
-def _fill_inbox(group: Deployment, url: str, has_revision_3: bool) -> None:
+def _fill_inbox(group: Deployment, url: str) -> None:
     def send(host: str, body: str, **options: object) -> None:
         group.call("invoke", host, "send", "office", body, **options)
         wait_for_row(url, "inbox", body, "waiting")
@@ -121,16 +122,16 @@ def _fill_inbox(group: Deployment, url: str, has_revision_3: bool) -> None:
     fail(8, "10 days")
     send("bob", "behind the delayed row")
     send("ada", "due again")
-    fail(8, "1 hour", is_suspect=sql(url, "SELECT to_regclass('roamcast.suspects')") != [(None,)])
+    fail(8, "1 hour", is_suspect=True)
     send("ada", "waiting", headers={"nul": "\0"})
-    if has_revision_3:  # ada and bob are delayed, so dee has a turn, and then stands behind eve
-        for host in ("dee", "eve"):
-            group.admin(f"hosts enrol north {host} --out {host}.toml")
-            group.attach(host, "north")
-        send("dee", "claimed in turn")
-        send("dee", "after a turn")
-        send("eve", "before a turn")
-        assert sql(url, "SELECT body FROM roamcast.claim_fair(1)") == [(b"claimed in turn",)]
+    # ada and bob are delayed, so dee has a turn, and then stands behind eve.
+    for host in ("dee", "eve"):
+        group.admin(f"hosts enrol north {host} --out {host}.toml")
+        group.attach(host, "north")
+    send("dee", "claimed in turn")
+    send("dee", "after a turn")
+    send("eve", "before a turn")
+    assert sql(url, "SELECT body FROM roamcast.claim_fair(1)") == [(b"claimed in turn",)]
     send("cyd", "short lifetime", ttl=3_600)
     send("cyd", "long lifetime", ttl=10 * 86_400)
     group.call("submit", "ada", "broadcast", b"rain", topic="weather", retain=True)

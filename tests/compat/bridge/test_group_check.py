@@ -1,4 +1,4 @@
-"""The schema of a release is refused for another group, although its state may name no station."""
+"""The released and the current bridge tell their own group from another, on a schema that the release has used."""
 
 from __future__ import annotations
 
@@ -10,14 +10,11 @@ import pytest
 from examples.support.commands import station_command
 from roamcast.mss_station.testing import LocalGroup
 from tests.compat.bridge.backend import start_bridge
-from tests.compat.bridge.dump import sql
-from tests.compat.conftest import only
 from tests.compat.deployment import Deployment, request, wait
-from tests.compat.releases import SINCE_0_3
 from tests.integration.bridge.conftest import Backend
 from tests.integration.bridge.recovery import REMEDIES, change_every_key, exchange, restore_station, use
 
-pytestmark = [only(*SINCE_0_3), pytest.mark.long]
+pytestmark = pytest.mark.long
 
 CONTENT = """
 SELECT array_agg(s ORDER BY n)::text, (SELECT count(*) FROM pg_proc WHERE pronamespace = 'roamcast'::regnamespace)
@@ -40,7 +37,7 @@ def backend(released_code: Path, database: str, tmp_path: Path) -> Iterator[Back
             yield backend
 
 
-def test_another_group_is_refused_before_the_migration(backend: Backend) -> None:
+def test_another_group_is_refused_and_the_schema_is_unchanged(backend: Backend) -> None:
     before = backend.sql(CONTENT)
     with LocalGroup(proxies=False) as other:
         for options in (["--migrate"], []):
@@ -56,20 +53,23 @@ def test_a_restored_station_that_has_never_seen_the_bridge_is_accepted(backend: 
     backend.bridge()
 
 
-def test_the_stations_of_a_release_give_the_same_answers(released_code: Path, database: str, tmp_path: Path) -> None:
-    homes = [tmp_path / "own", tmp_path / "other"]
-    for home in homes:
-        home.mkdir()
-    with Deployment(homes[0], released_code) as own, Deployment(homes[1], released_code) as other:
-        for group in (own, other):
-            group.create_group("office", stations=["north"])
-        start_bridge(own, database)
-        own.stop("bridge")
+@pytest.mark.full("released")
+@pytest.mark.parametrize("version", ["released", "current"])
+def test_upgraded_stations_let_a_bridge_decide(
+    released_code: Path, database: str, tmp_path: Path, version: str
+) -> None:
+    """Every key has changed, so the bridge must ask the stations, with a HELLO of version 1.1."""
+    with Deployment(tmp_path / "own", released_code) as released:
+        released.create_group("office", stations=["north"])
+        start_bridge(released, database)
+        released.stop("bridge", "north")
+    with Deployment(tmp_path / "own") as own, Deployment(tmp_path / "other") as other:
+        other.create_group("office", stations=["north"])
+        own.start("north")
         own.admin("keys rotate north --hosts")
         own.admin("hosts rekey north office --out new.toml")
-        with Deployment(tmp_path) as current:
-            code, _, errors = current.run(f"mss-station bridge other/office.toml --database {database} --migrate")
-            assert code == 3 and REMEDIES[0] in errors
-            code, _, errors = current.run(f"mss-station bridge own/new.toml --database {database} --migrate")
-            assert code == 0 and "group_unconfirmed" not in errors
-    assert sql(database, "SELECT roamcast.revision()") == [(4,)]
+        with Deployment(tmp_path, released_code if version == "released" else None) as bridge:
+            code, _, errors = bridge.run(f"mss-station bridge other/office.toml --database {database} --migrate")
+            assert code == 3 and REMEDIES[0] in errors, errors
+            code, _, errors = bridge.run(f"mss-station bridge own/new.toml --database {database} --migrate")
+            assert code == 0 and "group_unconfirmed" not in errors, errors

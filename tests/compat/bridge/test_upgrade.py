@@ -1,4 +1,4 @@
-"""The current bridge takes over the database of a release, and the release's workers keep working."""
+"""The current bridge and worker take over the database of each release, in revisions 1 to 4 of the schema."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from tests.compat.conftest import latest_in_ci, only
 from tests.compat.deployment import Deployment, request, wait
 from tests.compat.interpreters import python
 from tests.compat.plain_values import without_additions
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, Release
+from tests.compat.releases import LATEST, NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, SINCE_0_6, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.surface import breaking_changes, metrics_surface
 
-RELEASED_WORKER = """
+WORKER = """
 import json, signal, sys
 from roamcast.mss_station.backend.bridge import Worker, send
 
@@ -50,6 +50,7 @@ signal.alarm(120)
 worker = Worker(sys.argv[1], handle, fair=True)
 worker.run()
 """
+BULK_ROWS = {"dee": ["new, in bulk"], "eve": ["new, in bulk", "new, inserted as bulk"]}
 
 
 @pytest.fixture
@@ -75,7 +76,7 @@ def rows(release: Release, url: str) -> dict[str, list[dict]]:
     return {table: sql(url, query.format(table))[0][0] for table in tables}
 
 
-@pytest.mark.long("0.4.0")  # the schema of 0.3.0 passes through the same steps
+@pytest.mark.long("0.4.0", "0.5.0")  # the schema of 0.3.0 passes through the same steps
 @only(*SINCE_0_3)
 def test_the_migration_keeps_every_row_and_the_sql(
     release: Release, group: Deployment, postgres: Postgres, database: str
@@ -87,17 +88,16 @@ def test_the_migration_keeps_every_row_and_the_sql(
     assert all(recorded.values())
     for url in (database, postgres.create_database()):
         group.admin(f"bridge office.toml --database {url} --migrate")
-        assert breaking_changes(release.load("sql"), sql_surface.describe(url)) == []
+        assert breaking_changes(LATEST.load("sql"), sql_surface.describe(url)) == []
     assert without_additions(rows(release, database), recorded) == recorded
 
 
-@latest_in_ci(*SINCE_0_3)
-def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_path: Path) -> None:
+def test_changes_of_the_sql_are_classified(database: str, tmp_path: Path) -> None:
     def changes_after(statement: str) -> list[str]:
         sql(database, statement)
-        return breaking_changes(release.load("sql"), sql_surface.describe(database))
+        return breaking_changes(LATEST.load("sql"), sql_surface.describe(database))
 
-    dump.load(database, release.unpack("bridge", tmp_path))
+    dump.load(database, LATEST.unpack("bridge", tmp_path))
     assert changes_after("ALTER TABLE roamcast.outbox ADD extra integer NOT NULL DEFAULT 0") == []
     assert "now requires extra" in str(changes_after("ALTER TABLE roamcast.outbox ALTER extra DROP DEFAULT"))
     assert "no longer has stamp" in str(changes_after("ALTER TABLE roamcast.inbox RENAME stamp TO other"))
@@ -105,9 +105,7 @@ def test_changes_of_the_sql_are_classified(release: Release, database: str, tmp_
 
 
 @latest_in_ci(*SINCE_0_3)
-def test_the_backend_continues(
-    release: Release, group: Deployment, database: str, worker_url: str, released_code: Path
-) -> None:
+def test_the_backend_continues(release: Release, group: Deployment, database: str, worker_url: str) -> None:
     start_relocated(group)
     with psycopg.connect(worker_url, autocommit=True) as listener:
         listener.execute("LISTEN roamcast_inbox")
@@ -117,7 +115,7 @@ def test_the_backend_continues(
     group.call("submit", "ada", "broadcast", b"end", topic="weather")
     backend.wait_for_row(database, "inbox", "end", "waiting")
 
-    handled = python(RELEASED_WORKER, worker_url, code=released_code)
+    handled = python(WORKER, worker_url)
     assert list(map(json.loads, handled.splitlines())) == [
         ["ada", "due again", 1],
         ["ada", "waiting", 0],
@@ -134,6 +132,7 @@ def test_the_backend_continues(
         assert row == ["failed", "no such ride"]
         assert db.execute("SELECT roamcast.fail(%s, 'again', attempts_max => 1)", [id]).fetchone() == ("failed",)
 
+    bulk = {host: texts if release in SINCE_0_6 else [] for host, texts in BULK_ROWS.items()}
     sent = ["pending, at the station", "stored, not delivered", "pending, in the state", "new", "new, long lifetime"]
     assert group.call("receive", "ada") == ("Discontinuity",)  # from the recorded loss of a station
     for body in sent:
@@ -145,12 +144,15 @@ def test_the_backend_continues(
         **dict.fromkeys([*sent, "end"], "stored"),
         "new, short lifetime": "expired",
         **({"new, to each": "stored"} if release in SINCE_0_5 else {}),
+        **dict.fromkeys(bulk["eve"], "stored"),
     }
     for host in ("dee", "eve") if release in SINCE_0_5 else ():
         group.attach(host, "north")
         group.call("submit", "ada", "send", host, b"end")
-        assert group.receive_until(host, b"end") == [("mail", "office", b"new, to each")]
-    assert breaking_changes(release.load("bridge-metrics"), metrics_surface(request(port, "GET", "/metrics")[1])) == []
+        assert group.receive_until(host, b"end") == [
+            ("mail", "office", text.encode()) for text in ("new, to each", *bulk[host])
+        ]
+    assert breaking_changes(LATEST.load("bridge-metrics"), metrics_surface(request(port, "GET", "/metrics")[1])) == []
 
     # A delay of ten days cannot be awaited, so this is the one change to a table that belongs to the bridge.
     sql(database, "UPDATE roamcast.heads SET retry_at = retry_at - interval '10 days'")
@@ -159,9 +161,9 @@ def test_the_backend_continues(
 
 
 @latest_in_ci(*SINCE_0_5)
-def test_senders_keep_their_turns(group: Deployment, database: str, worker_url: str, released_code: Path) -> None:
+def test_senders_keep_their_turns(group: Deployment, database: str, worker_url: str) -> None:
     group.admin(f"bridge office.toml --database {database} --migrate")
-    handled = python(FAIR_WORKER, worker_url, code=released_code)
+    handled = python(FAIR_WORKER, worker_url)
     assert handled.splitlines() == ["before a turn", "after a turn", "long lifetime", "due again"]
     sent = sql(worker_url, "SELECT recipient FROM roamcast.outbox WHERE body = 'from the worker' ORDER BY id")
     assert sent == [("bob",), ("cyd",)]

@@ -38,4 +38,4 @@ def interrupt(group: Deployment, classes: Sequence[Path]) -> None:
     with unfinished_work.new_group(group, HOSTS) as relay:
         for name in HOSTS:
             with opened(group, relay, classes, name) as host:
-                unfinished_work.leave(group, host, is_keyed=True)
+                unfinished_work.leave(group, host)

@@ -1,4 +1,4 @@
-"""Every public class, member and parameter of a released Kotlin agent still exists, with its name and type."""
+"""Every public class, member and parameter of the released Kotlin agent still exists, with its name and type."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.conftest import latest_in_ci
 from tests.compat.kotlin.tools import public_api
-from tests.compat.releases import SINCE_0_4, Release
+from tests.compat.releases import LATEST
 from tests.compat.surface import breaking_changes
 from tests.support import jvm
 from tests.support.kotlin import built
@@ -36,9 +35,8 @@ BREAKING = [
 ]
 
 
-@latest_in_ci(*SINCE_0_4)
-def test_the_public_api(release: Release) -> None:
-    recorded = release.load("kotlin")
+def test_the_public_api() -> None:
+    recorded = LATEST.load("kotlin")
     assert "roamcast.agent.Agent" in recorded
     assert breaking_changes(recorded, public_api(built().jar)) == []
 

@@ -7,18 +7,18 @@ from pathlib import Path
 import pytest
 
 from tests.compat import unfinished_work
-from tests.compat.conftest import only
 from tests.compat.deployment import Deployment
-from tests.compat.kotlin.devices import HOSTS, opened
-from tests.compat.releases import NEXT_DAY, SINCE_0_4, Release
+from tests.compat.kotlin.devices import opened
+from tests.compat.releases import LATEST, NEXT_DAY, SINCE_0_4, Release
 from tests.compat.relocation import start_relocated
 from tests.support.kotlin import built
 
 
 @pytest.mark.long
-@pytest.mark.full("0.5.0-upgraded")
-@pytest.mark.parametrize("name", HOSTS)
-@only(*SINCE_0_4)
+@pytest.mark.full(f"{LATEST}-upgraded")
+@pytest.mark.parametrize(
+    ("release", "name"), [*((one, "upgraded") for one in SINCE_0_4), (LATEST, "not-upgraded")], ids=str
+)
 def test_an_agent_continues_from_its_state(release: Release, name: str, tmp_path: Path) -> None:
     classes = [built().jar, built().test_classes]
     if name == "not-upgraded":

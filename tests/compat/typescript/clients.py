@@ -35,17 +35,15 @@ def _tell(group: Deployment, device: Host, user: str, text: str) -> None:
     group.call("submit", peer_of(device.name), "send", f"{device.name}-{user}", text)
 
 
-def interrupt(group: Deployment, package: Path, has_unsent: bool) -> None:
+def interrupt(group: Deployment, package: Path) -> None:
     """Add the devices to a running group, and bring them into the recorded state."""
     for name, store in DEVICES.items():
         group.admin(f"hosts enrol north {peer_of(name)} --out {peer_of(name)}.toml")
         group.attach(peer_of(name), "north")
         with running(group, start_relay(group, "client-relay"), package, name, store) as device:
-            if has_unsent:
-                unsent.send_online(group, device)
+            unsent.send_online(group, device)
             _leave_work(group, device)
-            if has_unsent:
-                unsent.send_offline(device)
+            unsent.send_offline(device)
             if store == "indexeddb":
                 export_databases(device)
         group.call("invoke", peer_of(name), "close")

@@ -60,10 +60,10 @@ def export_databases(tab: Host) -> None:
     (tab.state / "databases.json").write_text(json.dumps(tab.call("export")["databases"]))
 
 
-def interrupt(group: Deployment, relay: str, package: Path, is_keyed: bool) -> None:
+def interrupt(group: Deployment, relay: str, package: Path) -> None:
     """Bring the devices of a running group into the recorded state."""
     for name, store in STORES.items():
         with opened(group, relay, package, name) as host:
-            unfinished_work.leave(group, host, is_keyed)
+            unfinished_work.leave(group, host)
             if store == "indexeddb":
                 export_databases(host)

@@ -1,4 +1,4 @@
-"""Every entry point, export, member, option and argument of a released TypeScript package still exists."""
+"""Every entry point, export, member, option and argument of the released TypeScript package still exists."""
 
 from __future__ import annotations
 
@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.conftest import latest_in_ci
-from tests.compat.releases import SINCE_0_3, V0_3, Release
 from tests.compat.typescript.package import unpack_package
 from tests.support.tools import run_tool
 from tests.typescript import built
@@ -34,9 +32,9 @@ def _check(old: str, new: str, name: str) -> str:
     return f'none<`changed: ${{Breaks<{old}, {new}, "{name}", {json.dumps(name.endswith(SUPPLIED))}>}}`>();'
 
 
-def breaking_changes(release: Release, current: Path, home: Path) -> str:
+def breaking_changes(current: Path, home: Path) -> str:
     """Return the errors of a program that compares the two packages, as an application imports them."""
-    released = unpack_package(release, home / "node_modules/released")
+    released = unpack_package(home / "node_modules/released")
     manifest = json.loads((released / "package.json").read_text()) | {"name": "released"}
     (released / "package.json").write_text(json.dumps(manifest))  # tsc merges packages of one name and version
     (home / "node_modules/current").symlink_to(current)
@@ -56,19 +54,22 @@ def breaking_changes(release: Release, current: Path, home: Path) -> str:
     return "\n".join(sorted({line.split("): ", 1)[-1] for line in errors.splitlines() if not line.startswith(" ")}))
 
 
-@latest_in_ci(*SINCE_0_3)
-def test_the_declarations(release: Release, tmp_path: Path) -> None:
-    errors = breaking_changes(release, built(), tmp_path)
-    assert not errors, errors
+def test_the_declarations(tmp_path: Path) -> None:
+    """The one intended break is that the hooks take a whole `Client` in place of a `BasicClient`."""
+    errors = breaking_changes(built(), tmp_path)
+    of_hooks = r'"changed: roamcast\.use\w+\.arguments\.0\S* requires (\w+)"'
+    assert set(re.findall(of_hooks, errors)) == {"catchingUp", "discarded", "dismiss", "onBatch", "onUnsent", "unsent"}
+    others = re.sub(rf"{of_hooks}( \| )?", "", errors).splitlines()
+    assert set(others) == {"error TS2344: Type '' does not satisfy the constraint 'never'."}, others
 
 
 def errors_after(edits: list[tuple[str, str, str]], home: Path) -> str:
-    changed = unpack_package(V0_3, home / "changed")
+    changed = unpack_package(home / "changed")
     for module, old, new in edits:
         path = changed / f"dist/{module}.d.ts"
         assert old in path.read_text()
         path.write_text(path.read_text().replace(old, new))
-    return breaking_changes(V0_3, changed, home)
+    return breaking_changes(changed, home)
 
 
 @pytest.mark.long

@@ -12,7 +12,7 @@ from tests.compat import unfinished_work
 from tests.compat.conftest import cases
 from tests.compat.deployment import Deployment
 from tests.compat.interrupted_group import LARGE
-from tests.compat.releases import NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, Release
+from tests.compat.releases import LATEST, NEXT_DAY, SINCE_0_3, SINCE_0_4, SINCE_0_5, Release
 from tests.compat.relocation import start_relocated
 from tests.compat.typescript import clients, logins, unsent
 from tests.compat.typescript.devices import STORES, opened, running
@@ -25,22 +25,25 @@ class Scene(NamedTuple):
     release: Release
     group: Deployment
     relay: str
-    released_package: Path
 
 
 @pytest.fixture(scope="module", params=cases(SINCE_0_3))
 def scene(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     """The recorded group, with a current station and a current relay."""
-    package = unpack_package(request.param, tmp_path_factory.mktemp("package"))
     home = request.param.unpack("typescript-stores", tmp_path_factory.mktemp("stores"))
     with Deployment(home, clock=NEXT_DAY) as group:
         start_relocated(group)
-        yield Scene(request.param, group, start_relay(group), package)
+        yield Scene(request.param, group, start_relay(group))
 
 
-@pytest.mark.parametrize("name", STORES)
+@pytest.fixture(scope="module")
+def released_package(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return unpack_package(tmp_path_factory.mktemp("package"))
+
+
+@pytest.mark.parametrize("name", [name for name in STORES if name != "not-upgraded"])
 def test_an_agent_continues_from_its_store(scene: Scene, name: str) -> None:
-    with opened(scene.group, scene.relay, scene.released_package if name == "not-upgraded" else built(), name) as host:
+    with opened(scene.group, scene.relay, built(), name) as host:
         unfinished_work.check(scene.group, host, is_keyed=scene.release in SINCE_0_4)
 
 
@@ -56,17 +59,24 @@ def test_clients_continue_from_their_storage(scene: Scene, name: str) -> None:
 @pytest.mark.parametrize("stage", logins.STAGES)
 @pytest.mark.parametrize("store", ["sqlite", pytest.param("indexeddb", marks=pytest.mark.long)])
 @pytest.mark.parametrize("scene", cases(SINCE_0_5), indirect=True, scope="module")
-@pytest.mark.full("0.5.0-indexeddb-signed-in")
+@pytest.mark.full(f"{LATEST}-indexeddb-signed-in")
 def test_a_login_or_its_sign_out_continues(scene: Scene, store: str, stage: str) -> None:
     with running(scene.group, scene.relay, built(), f"{stage}-{store}", store) as device:
         logins.check(scene.group, device, stage)
 
 
-def test_a_released_agent_joins_with_a_current_credential(scene: Scene) -> None:
+@pytest.mark.parametrize("scene", cases([LATEST]), indirect=True, scope="module")
+def test_the_released_agent_continues_from_its_store(scene: Scene, released_package: Path) -> None:
+    with opened(scene.group, scene.relay, released_package, "not-upgraded") as host:
+        unfinished_work.check(scene.group, host, is_keyed=True)
+
+
+@pytest.mark.parametrize("scene", cases([LATEST]), indirect=True, scope="module")
+def test_the_released_agent_joins_with_a_current_credential(scene: Scene, released_package: Path) -> None:
     group = scene.group
     group.admin("hosts enrol north newcomer --out newcomer.toml")
     group.attach("ada", "north")
-    with opened(group, scene.relay, scene.released_package, "newcomer") as host:
+    with opened(group, scene.relay, released_package, "newcomer") as host:
         sent = host.send("ada", LARGE, headers=HEADERS)
         key, *fields = group.call("next_fields", "ada", "key", "body", "headers")
         assert fields == [LARGE, HEADERS]

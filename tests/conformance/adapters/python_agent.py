@@ -9,10 +9,7 @@ from pathlib import Path
 
 from roamcast import mh_agent
 
-FEATURES = """
-drain failover fragments headers hold idempotency keys live lock ping-idle presence receipts suspend topics ttl
-wildcards
-"""
+FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts suspend topics"
 KINDS = {"Discontinuity": "discontinuity", "StateLost": "state-lost"}
 CODES = {
     mh_agent.MessageTooLarge: "message-too-large",

@@ -1,7 +1,5 @@
 // The adapter of the TypeScript agent, for any platform. typescript_node.mjs and typescript_tab.html start it.
-const FEATURES =
-  "drain failover fragments headers hold idempotency keys live lock ping-idle presence " +
-  "receipts relay suspend topics ttl wildcards";
+const FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts relay suspend topics";
 
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 const base64Of = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));

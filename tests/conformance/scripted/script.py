@@ -47,9 +47,10 @@ class Session:
         self._script = script
 
     def welcome(self, at: int = -1, **fields: Any) -> None:
-        version = self.hello.version
+        """Send WELCOME. Its grant continues the token in HELLO; pass `grant=None` to withhold it."""
+        token = self.hello.token
         usual = frames.Welcome(
-            version=frames.VERSION_1_3 if fields.get("grant") else min(version, frames.VERSION_1_2),
+            version=frames.PROTOCOL_VERSION,
             epoch=self.epoch,
             last_number=self.hello.first_unacked - 1,
             gap=False,
@@ -57,10 +58,10 @@ class Session:
             message_bytes_max=256 << 10,
             window_entries=100,
             reading=station_clock(),
-            lifetimes=version >= frames.VERSION_1_7,
+            grant=grant(token.given, token.past) if token else grant(),
+            lifetimes=True,
         )
-        if version >= frames.VERSION_1_2:
-            self.send(frames.LinkOptions(1 << 20, runs=False, properties=version >= frames.VERSION_1_5))
+        self.send(frames.LinkOptions(1 << 20, runs=True, properties=True))
         self.advance(at)
         self.welcomed = replace(usual, **fields)
         self.send(self.welcomed)

@@ -13,7 +13,8 @@ from contextlib import asynccontextmanager, closing, suppress
 
 import zmq.asyncio
 
-from roamcast.middleware.model.host_frames import DownFrame, Hello, Ping, Pong, UpFrame, Wait
+from roamcast.middleware.model.host_frames import DataRun, DownFrame, Hello, Ping, Pong, TopicRun, UpFrame, Wait
+from roamcast.middleware.model.runs import expand
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.identity.credential import StationAddress
 from roamcast.transport.identity.curve import generate
@@ -32,7 +33,7 @@ def station_clock() -> int:
 
 
 class Connection:
-    """One connection of the agent, with the frames that it has brought."""
+    """One connection of the agent, with the frames that it has brought. Runs are taken apart."""
 
     def __init__(self, station: Station, identity: bytes) -> None:
         self.station = station
@@ -56,8 +57,8 @@ class Connection:
         if isinstance(frame, Hello):
             self._send(Wait("the test has not answered yet", 0, 0))
         elif isinstance(frame, Ping) and not self.is_silent:
-            self._send(Pong(self._position, reading=station_clock()))
-        self.frames.append(frame)
+            self._send(Pong(self._position, reading=station_clock(), end=self._position))
+        self.frames += expand(frame) if isinstance(frame, DataRun | TopicRun) else [frame]
 
     def _send(self, frame: DownFrame, copies: int = 1) -> None:
         self._nonce += 1

@@ -9,9 +9,7 @@ from roamcast.middleware.model.rows import Item, Kind, entry
 from tests.conformance.scripted.script import grant, mail
 from tests.conformance.scripted.station import station_clock
 
-with_and_without_a_token = pytest.mark.parametrize(
-    "has_token", [pytest.param(False, id="cursor"), pytest.param(True, id="token", marks=pytest.mark.needs("failover"))]
-)
+with_and_without_a_token = pytest.mark.parametrize("has_token", [False, True], ids=["cursor", "token"])
 
 
 def kinds_through(host, last):
@@ -38,7 +36,7 @@ def test_unread_messages_arrive_in_the_next_session(script, has_token):
     assert host.bodies_through("end") == ["read", "unread", "unread too", "end"], "each message arrives once"
 
 
-@pytest.mark.needs("hold", "ttl")
+@pytest.mark.needs("hold")
 def test_a_message_that_expires_unread_is_skipped_and_acknowledged(script):
     host, session = script.open(), script.accept()
     host.call("hold")

@@ -2,13 +2,14 @@
 
 import pytest
 
-from roamcast.middleware.model.host_frames import EXPIRED, VERSION_1_7, Ack, Ask, Data, Ping, Rejected, Seen
+from roamcast.middleware.model.host_frames import EXPIRED, Ack, Ask, Data, Ping, Rejected, Seen
 from roamcast.middleware.model.rows import Kind
 from tests.conformance.scripted.script import mail
 
 
 def test_messages_that_went_with_a_lost_station_are_reported_and_not_resent(script):
-    host, session = script.open(), script.accept(passed=((1, 0), (2, 4)))
+    """The host has no token yet, so the next station asks for its position."""
+    host, session = script.open(), script.accept(grant=None, passed=((1, 0), (2, 4)))
     sent = [host.send("bob", body) for body in ("copied", "only there", "in transit")]
     session.expect(Data, number=3)
     session.confirm(2)
@@ -32,8 +33,6 @@ def test_messages_that_went_with_a_lost_station_are_reported_and_not_resent(scri
 def test_the_newest_proof_is_saved_and_returned(script):
     """With it, a station that was restored from a backup believes the host that its data is old."""
     host, session = script.open(), script.accept(proof=b"from WELCOME")
-    if session.hello.version < VERSION_1_7:
-        pytest.skip("there is no proof before host link 1.7")
     session.end()
     session = script.accept()
     assert session.hello.proof == b"from WELCOME", "HELLO returns the proof"
@@ -49,7 +48,7 @@ def test_the_newest_proof_is_saved_and_returned(script):
     assert script.accept(last_number=2).hello.proof == b"from UACK", "the newest proof that is not empty is saved"
 
 
-@pytest.mark.needs("ttl", "receipts")
+@pytest.mark.needs("receipts")
 def test_a_placeholder_is_recognised_by_its_number_whatever_the_refusal_says(script):
     host = script.open()
     expired, refused = host.send("bob", "brief", ttl=0.001), host.send("bob", "lasting")

@@ -78,7 +78,9 @@ def test_a_push_keeps_a_connection_whose_answer_came_while_the_process_was_froze
     push = host.ask("catch_up", timeout=30)
     session.expect(frames.Ping)
     session.connection.is_silent = False
-    answer = threading.Timer(1, session.send, [frames.Pong(session.position, reading=station_clock())])
+    answer = threading.Timer(
+        1, session.send, [frames.Pong(session.position, reading=station_clock(), end=session.position)]
+    )
     answer.start()
     try:
         host.freeze(6)

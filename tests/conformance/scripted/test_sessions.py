@@ -5,9 +5,20 @@ import time
 import pytest
 
 from roamcast.middleware.model.fragments import Fragment
-from roamcast.middleware.model.host_frames import VERSION_1_7, Data, Move, Msg, Ping, Replaced, Stale, Uack, Wait
+from roamcast.middleware.model.host_frames import (
+    PROTOCOL_VERSION,
+    Ack,
+    Data,
+    Move,
+    Msg,
+    Ping,
+    Replaced,
+    Stale,
+    Uack,
+    Wait,
+)
 from roamcast.transport.wire.host import encode_down
-from tests.conformance.scripted.script import grant, mail
+from tests.conformance.scripted.script import mail
 
 HOLD_S = 15
 
@@ -58,13 +69,12 @@ def test_an_idle_agent_pings_and_leaves_a_silent_station(script):
 @pytest.mark.parametrize("station", ["silent", pytest.param("answers-pings", marks=pytest.mark.long)])
 def test_an_unconfirmed_message_is_sent_again_in_a_new_session(script, station):
     host = script.open()
-    token = grant() if "failover" in host.features else None  # which shortens the timeout
-    session = script.accept(grant=token)
+    session = script.accept()
     session.connection.is_silent = station == "silent"
     sent = host.send("bob", "up")
     assert_abandoned(script, session, "an overdue UACK ends the session")
     assert len(session.received(Data)) <= 1, "nothing is resent within a session"
-    session = script.accept(grant=token)
+    session = script.accept()
     session.confirm(session.expect(Data, number=1, body=b"up").number)
     host.reaches(sent)
 
@@ -78,13 +88,10 @@ def test_a_repeated_encrypted_frame_ends_the_connection(script):
     assert_abandoned(script, session, "a repeated nonce ends the connection")
 
 
-@pytest.mark.needs("fragments")
 def test_the_fragments_of_two_frames_are_not_joined(script):
     """The end of one frame and the start of the next are dropped. Either the nonces or the tags show that."""
     script.open()
     session = script.accept()
-    if session.hello.version < VERSION_1_7:
-        pytest.skip("fragments have no tags before host link 1.7")
     for n, letter, lost in [(1, "a", 4_096), (2, "b", 0)]:
         whole = encode_down(Msg(n - 2, n - 1, ((n - 1, mail(n, letter * 6_000)),)))
         for offset in (0, 4_096):
@@ -117,6 +124,26 @@ def test_the_outbox_is_sent_again_at_the_uack_after_a_wait(script):
     assert [data.number for data in session.received(Data)] == [1, 2, 3, 2, 3, 4], "a UACK after WAIT asks for a resend"
     session.confirm(4)
     host.reaches(last)
+
+
+def test_the_agent_offers_the_current_version(script):
+    script.open()
+    assert script.accept().hello.version == PROTOCOL_VERSION
+
+
+def test_a_station_below_the_current_version_gets_no_message(script):
+    """It would drop headers and lifetimes. Only `lifetimes` in WELCOME tells it from a current one."""
+    host = script.open()
+    sent = host.send("bob", "kept")
+    old = script.answer(
+        lambda new: new.welcome(version=(1, 2), grant=None, lifetimes=False),
+        lambda new: new.is_abandoned or new.received(Ack | Data),
+        "a reaction to the WELCOME",
+    )
+    assert not old.received(Ack | Data), "the agent declines an old station"
+    session = script.accept(version=(1, 2), grant=None)  # a station of 0.6.0 with failover off
+    session.confirm(session.expect(Data, number=1, body=b"kept").number)
+    host.reaches(sent)
 
 
 def test_stale_raises_the_epoch(script):

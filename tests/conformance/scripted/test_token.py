@@ -7,8 +7,6 @@ from roamcast.middleware.model.rows import Kind, entry
 from tests.conformance.scripted.script import grant, mail
 from tests.conformance.scripted.station import station_clock
 
-pytestmark = pytest.mark.needs("failover")
-
 
 def padded(vector):
     """Return the slots 0 to 2. Zeros at the end of a vector mean nothing."""
@@ -51,8 +49,8 @@ def test_the_past_of_notices_and_live_messages_is_saved_before_their_delivery(sc
 
 
 def test_the_token_waits_for_messages_that_were_delivered_without_one(script):
-    """Failover is turned on while a message is unacknowledged. Only its id can tell that it is replayed."""
-    host, session = script.open(), script.accept()
+    """The first grant comes while a message is unacknowledged. Only its id can tell that it is replayed."""
+    host, session = script.open(), script.accept(grant=None)
     session.deliver(mail(1, "old"))
     host.bodies_through("old")
     session.end()
@@ -91,7 +89,7 @@ def test_the_base_applies_only_after_the_spool(script):
 def test_a_new_incarnation_has_its_token_at_once_and_a_welcome_without_a_grant_discards_it(script):
     script.open()
     script.accept(at=JOINED_AT, grant=grant((0, 7, 7))).end()
-    session = script.accept()
+    session = script.accept(grant=None)
     assert token_of(session) == ((0, 7, 7),) * 3
     assert not session.expect(Ack).acked
     script.crash()

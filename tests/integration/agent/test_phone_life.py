@@ -19,9 +19,9 @@ from tests.support.tools import MOUNT_NAMESPACE, lacking
 from tests.support.waiting import TIMEOUT_S
 
 
-@pytest.fixture(scope="module", params=["off", "on"], ids=["plain", "failover"])
-def group(request: pytest.FixtureRequest) -> Iterator[LocalGroup]:
-    with LocalGroup(1, topics=["news"], settings={"failover": request.param}) as group:
+@pytest.fixture(scope="module")
+def group() -> Iterator[LocalGroup]:
+    with LocalGroup(1, topics=["news"]) as group:
         yield group
 
 

@@ -31,6 +31,7 @@ from tests.integration.analytics.histories import DAYS, eventful
 from tests.unit.analytics.audit_world import A, C, story
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.counting_world import CountingWorld, three_messages
+from tests.unit.analytics.logged_group import daily_segments, resent_in_a_split_pair
 from tests.unit.analytics.reports import about
 
 
@@ -109,6 +110,13 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
 
 
+def test_spark_accepts_the_steps_for_a_resent_message_from_a_lost_station(spark: SparkEngine) -> None:
+    net, _ = resent_in_a_split_pair()
+    night = run_whole(daily_segments(net.logs, net.midnights), engine=Mirrored(spark))
+    assert night.report.verdict == "clean"
+    assert len(night.report.workspace.fetch("received_from_lost_station")) == 1
+
+
 def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(spark: SparkEngine) -> None:
     world = CountingWorld()
     messages = three_messages(world)
@@ -159,6 +167,7 @@ def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.Monkey
     night.report.workspace.enter(NextNight(is_settled=night.state.provisional))  # the other form of the positions
     for name in (
         "counted_positions",
+        "received_from_lost_station",
         "warehouse_sizes",
         "warehouse_messages",
         "warehouse_deliveries",

@@ -15,7 +15,7 @@ from tests.integration.outcomes import stored, texts
 
 def test_messages_that_expire_at_a_station_and_in_an_agent_are_no_deliveries(tmp_path: Path) -> None:
     logs, journal = tmp_path / "logs", tmp_path / "journal"
-    with LocalGroup(2, settings={"failover": "on"}) as group:
+    with LocalGroup(2) as group:
         sender = group.agent("ann", "s1")
         group.agent("bob", "s2", journal=journal).close()
         stored(sender.send("bob", "expires at the station", ttl=BRIEF_S))

@@ -13,6 +13,7 @@ from benchmarks.failover.outage_load import BODY, Client
 from benchmarks.rig.group import Placement, StationGroup
 from benchmarks.servers import nats_server
 from examples.support.commands import CommandFailed
+from tests.support.tools import find_tool
 
 pytestmark = pytest.mark.long
 
@@ -61,8 +62,8 @@ def test_agents_are_measured_across_the_kill_of_a_station(tmp_path: Path) -> Non
 
 
 def test_jetstream_is_measured_with_the_named_program(tmp_path: Path) -> None:
-    program, starts = tmp_path / "nats-server", tmp_path / "starts"
-    program.write_text(f'#!/bin/sh\necho "$2" >> "{starts}"\nexec "{nats_server.find()}" "$@"\n')
+    real, program, starts = find_tool("nats-server"), tmp_path / "nats-server", tmp_path / "starts"
+    program.write_text(f'#!/bin/sh\necho "$2" >> "{starts}"\nexec "{real}" "$@"\n')
     program.chmod(0o755)
     result = outage_jetstream.measure(tmp_path / "kill", "kill", str(program))
     assert result["messages"] > 0
@@ -78,7 +79,7 @@ def test_a_restarted_station_reports_its_hosts_ticks_and_memory(tmp_path: Path) 
         assert station.ask("log")["hosts"] == 1
         station.ask("ticks")
         group.wait_linked()
-        group.config_set("settings/failover", "on")
+        group.config_set("settings/presence", "on")
         ticks = station.ask("ticks")
         assert ticks["count"] > 0 and ticks["longest_ms"] > 0
         assert station.ask("peak")["mib"] > 0

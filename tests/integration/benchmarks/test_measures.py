@@ -12,7 +12,8 @@ from benchmarks.rig.cpu_breakdown import CODEC, CORE, POLL, CpuBreakdown
 from benchmarks.rig.figures import difference, percentile
 from benchmarks.rig.light_host import STAMP, Counts, StationHost
 from benchmarks.station.tables import headers_are_equal
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Refused, Welcome
+from roamcast.middleware.model.fragments import split
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, LinkOptions, Refused, Welcome
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.transport.codec import encode_down, encode_item, encode_msg
 
@@ -39,6 +40,16 @@ def test_a_host_counts_deliveries_and_header_bytes(host):
     host.receive(frame)
     assert (host.counts.deliveries, host.counts.frames, host.counts.lost) == (1, 1, 0)
     assert host.counts.header_bytes == len(frame) - len("h1") - STAMP.size - len("body")
+
+
+def test_a_host_joins_fragments_and_acknowledges_a_quarter_of_the_window(host):
+    host.receive(encode_down(LinkOptions(40_000, runs=True, properties=True)))
+    host.receive(encode_down(Welcome(PROTOCOL_VERSION, 1, 0, False, 300, 1 << 18, 512)))
+    acks = host.counts.acks
+    for position in (301, 302):
+        for fragment in split(message(position, STAMP.pack(5) + bytes(6_000))):
+            host.receive(encode_down(fragment))
+    assert (host.counts.deliveries, host.counts.acks - acks, host.counts.other) == (2, 1, [])
 
 
 def test_a_host_sees_a_lost_frame_and_a_refusal(host):

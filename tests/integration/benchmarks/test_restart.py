@@ -21,6 +21,5 @@ def test_a_small_fleet_returns(tmp_path):
     for name in cases:
         case = results["cases"][name]
         assert case["back"] == 20 and case["handshakes_per_host"] >= 1
-    assert next(iter(results["cases"].values())).items() <= results.items(), "the JSON keys of 0.3.0"
     assert "20 of 20 hosts back" in restart.report(results)
     assert not restart.judge(results | {"cases": {"slices": case | {"back": 19}}}).passed

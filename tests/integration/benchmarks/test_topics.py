@@ -90,15 +90,10 @@ def test_presence_logs_each_attach_and_each_expired_grace_period(tmp_path: Path)
     assert "presence on" in topic_tables.presence([off, on])
 
 
-def test_header_only_replication_sends_the_body_to_one_station(tmp_path: Path) -> None:
-    whole, lean = (
-        direct_messages.cores(tmp_path / name, 4, size, ticks=3) for name, size in direct_messages.LEAN.items()
-    )
-    assert whole["bytes"] > 3 * direct_messages.BODY_BYTES
-    assert lean["bytes"] < 1.2 * direct_messages.BODY_BYTES
-    assert lean["pulls"] == 0
-    result = {"cores": [{"stations": 4, "whole": whole, "lean": lean}], "processes": []}
-    assert "4 stations, lean" in topic_tables.mail(result)
+def test_a_direct_message_reaches_every_other_station_once(tmp_path: Path) -> None:
+    result = direct_messages.cores(tmp_path / "group", 4, ticks=3)
+    assert 3 * direct_messages.BODY_BYTES < result["bytes"] < 4 * direct_messages.BODY_BYTES
+    assert "4 stations" in topic_tables.mail({"cores": [{"stations": 4, **result}], "processes": []})
 
 
 def test_each_topic_has_its_share_of_the_hosts_drawn_or_the_same() -> None:

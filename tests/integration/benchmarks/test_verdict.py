@@ -10,7 +10,6 @@ import pytest
 from benchmarks import __main__ as command
 from benchmarks.deployment import verdicts
 from benchmarks.lan.run import NotConverged
-from benchmarks.releases import run as releases
 from benchmarks.rig.child import ChildFailed
 
 RELAY = {"hosts": 9, "delivered": 9, "kib_per_connection": 40, "empty_mib": 1, "attach_us": 1, "message_us": 1}
@@ -67,13 +66,6 @@ def test_a_deployment_names_each_limit_that_it_has_missed():
         "Delivery was correct (0 lost). Missed limits: s1 paused for 3.1 s, which is not below 3; "
         "a host lost its session at a running station (20 in all)."
     )
-
-
-def test_a_comparison_of_releases_is_judged_although_its_restarts_deliver_nothing():
-    restart, traffic = ({"versions": {"current": {"faults": faults}}} for faults in ({}, {"lost": 0, "doubled": 2}))
-    assert str(releases.judge({"cases": {"restart": restart}})).startswith("Delivery was not checked.")
-    both = releases.judge({"cases": {"restart": restart, "batches": traffic}})
-    assert str(both).startswith("Delivery was WRONG (0 lost, 2 doubled).")
 
 
 @pytest.mark.parametrize("name", ["absent/bench.json", "."])

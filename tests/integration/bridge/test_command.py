@@ -27,15 +27,14 @@ def test_a_schema_is_migrated_once_and_serves_only_its_host_and_release(backend,
     assert code == 3 and f"belongs to the host '{backend.name}'" in output
 
     backend.sql("INSERT INTO roamcast.outbox (recipient) VALUES ('ada')")
-    later = schema.REVISION + 1
-    steps = {later: "ALTER TABLE roamcast.outbox ADD later int DEFAULT 7", later + 1: "SELECT 1 / 0"}
-    monkeypatch.setattr(schema, "migration", steps.get)
+    step = "ALTER TABLE roamcast.outbox ADD later int DEFAULT 7"
+    monkeypatch.setattr(schema, "REVISION", schema.REVISION + 1)
     database, credential = Database(backend.url), read_credential(backend.credential)
     with database.connect("test") as connection:
-        monkeypatch.setattr(schema, "REVISION", later + 1)
+        monkeypatch.setattr(schema, "migration", lambda stored: f"{step}; SELECT 1 / 0")
         with pytest.raises(psycopg.errors.DivisionByZero):
             list(schema.migrate(connection, database, credential))
-        monkeypatch.setattr(schema, "REVISION", later)
+        monkeypatch.setattr(schema, "migration", lambda stored: step)
         list(schema.migrate(connection, database, credential))
     assert backend.sql("SELECT recipient, later FROM roamcast.outbox") == [("ada", 7)]
     backend.sql("UPDATE roamcast.bridge SET version = 2")

@@ -1,21 +1,18 @@
-"""`claim_fair` and `fair=True` take senders in turn, and revision 3 of the schema adds them."""
+"""`claim_fair` and `fair=True` take senders in turn."""
 
 from __future__ import annotations
 
 import random
 import time
 from collections import deque
-from contextlib import ExitStack
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
-from examples.support.postgres import PASSWORD
-from roamcast.mss_station.backend.bridge import Worker, schema, send
-from roamcast.mss_station.backend.bridge.database import Database
+from roamcast.mss_station.backend.bridge import send
 from roamcast.mss_station.backend.bridge.workers import loop
-from tests.integration.bridge.tables import Tables, claim, fail
+from tests.integration.bridge.tables import claim, fail
 from tests.support.waiting import until
 
 claim_fair = partial(claim, function="claim_fair")
@@ -85,34 +82,3 @@ def test_a_row_that_loses_its_transaction_makes_nobody_wait_for_a_pause(tables, 
         lambda db, row: db.execute("ROLLBACK") if row.sender == "a" else send(db, row.text, to="b"), fair=True
     )
     assert (until(tables.sent, "the other row is answered"), pauses) == ("b1", [])
-
-
-def test_only_fair_workers_wait_for_the_migration_which_waits_for_no_transaction(database, postgres, caplog):
-    def migrate(url):
-        with Database(url).connect("test") as connection:
-            assert next(schema.migrate(connection, Database(url), SimpleNamespace(group="g", name="h")), None) is None
-            return connection.execute("SELECT roamcast.revision()").fetchone()[0]
-
-    name = database.rpartition("/")[2]
-    postgres.administer(f"CREATE ROLE {name}_guest LOGIN PASSWORD '{PASSWORD}'")
-    released = f"""
-        CREATE SCHEMA roamcast; {schema.migration(1)} {schema.migration(2)}
-        INSERT INTO roamcast.bridge VALUES (1, 'g', 'h');
-        GRANT USAGE ON SCHEMA roamcast TO {name}_guest; GRANT ALL ON ALL TABLES IN SCHEMA roamcast TO {name}_guest;
-        ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC
-    """
-    with ExitStack() as cleanup:
-        tables = Tables(database, cleanup, lambda db: db.execute(released))
-        tables.url = postgres.url(name, f"{name}_guest")
-        tables.add("x1 c1 a1 a2 b1")
-        worker = Worker(tables.url, lambda db, row: (send(db, row.text, to="ada"), worker.stop()))
-        worker.run()
-        tables.start_worker(lambda db, row: send(db, row.text, to="ada"), fair=True)
-        until(lambda: "fair=True needs revision 3" in caplog.text, "the worker names the cause")
-        assert (migrate(tables.url), tables.sent()) == (2, "x1") and "not_migrated" in caplog.text
-        holder = tables.connect()
-        holder.execute("SELECT roamcast.send('ada', 'c1') FROM roamcast.claim()")
-        assert migrate(database) == schema.REVISION
-        holder.commit()
-        tables.wait_finished()
-        assert tables.sent() == "x1 c1 a1 b1 a2"

@@ -67,7 +67,7 @@ def test_the_schema_of_another_group_is_refused_and_left_unchanged(found):
 
 @pytest.mark.long
 def test_a_bridge_whose_station_answers_late_starts_and_then_names_the_remedy(found):
-    old, new = (found(LocalGroup(proxies=False, settings={"failover": True})) for _ in range(2))
+    old, new = (found(LocalGroup(proxies=False)) for _ in range(2))
     for _ in range(10):  # more entries than the other group will have
         use(old)
     new.group.station("s1").stop()
@@ -201,7 +201,7 @@ def test_a_standby_with_an_older_credential_takes_over(found, tmp_path):
 @pytest.mark.long
 def test_a_session_that_cannot_be_checked_is_an_error_in_the_log(found, tmp_path):
     """The other group has grown since it issued the credential, so its station could be a restored one."""
-    old = found(LocalGroup(proxies=False, settings={"failover": True}))
+    old = found(LocalGroup(proxies=False))
     for _ in range(10):  # more entries than the other group will have
         use(old)
     new = found(cluster := Cluster(tmp_path / "group", 1, later=1, proxies=False))

@@ -25,7 +25,7 @@ ANSWERS = sample_size(full=100, long=200)
 
 @pytest.fixture(scope="module")
 def group():
-    with LocalGroup(3, settings={"failover": True}, proxies=False) as group:
+    with LocalGroup(3, proxies=False) as group:
         yield group
 
 

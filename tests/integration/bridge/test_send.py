@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import closing
 from datetime import timedelta
 
 import asyncpg
@@ -17,8 +17,7 @@ from sqlalchemy import NullPool, create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from roamcast.mss_station.backend.bridge import AsyncWorker, SQLAlchemyWorker, Worker, schema, send, send_async
-from tests.integration.bridge.tables import Tables
+from roamcast.mss_station.backend.bridge import AsyncWorker, SQLAlchemyWorker, Worker, send, send_async
 from tests.support.waiting import until
 
 TEXT = "C:\\new\"é'%s:p1\0"
@@ -97,15 +96,6 @@ def test_send_async_takes_a_list(tables):
             check_list(tables, ids)
 
     asyncio.run(main())
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("revision", [1, 2])
-def test_a_list_needs_no_migration_of_a_released_schema(database, revision):
-    script = " ".join(["CREATE SCHEMA roamcast;", *map(schema.migration, range(1, revision + 1))])
-    with ExitStack() as cleanup:
-        tables = Tables(database, cleanup, lambda db: db.execute(script))
-        check_list(tables, send(tables.db, TEXT, to=NAMES, **OPTIONS))
 
 
 def test_send_each_does_the_same_in_sql(tables):

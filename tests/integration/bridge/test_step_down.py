@@ -34,7 +34,7 @@ def test_the_schema_goes_to_the_one_standby_that_reaches_a_station(backend):
 
 @pytest.mark.long
 def test_a_bridge_stays_while_a_station_answers_but_cannot_admit_it(database, tmp_path):
-    with LocalGroup(2, settings={"failover": False, "copies": 1}) as group:
+    with LocalGroup(2, settings={"copies": 2}) as group:
         group.enrol("office", "s1")
         backend = Backend(group, database, tmp_path, "office")
         with backend.cleanup:

@@ -1,19 +1,18 @@
-"""Each row has a transaction of its own, on the current schema and on that of release 0.3.0."""
+"""Each row has a transaction of its own."""
 
 from __future__ import annotations
 
 import pickle
 import threading
 import time
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import nullcontext, suppress
 
 import psycopg
 import pytest
 from sqlalchemy import create_engine
 
-from roamcast.mss_station.backend.bridge import SQLAlchemyWorker, Worker, schema, send
+from roamcast.mss_station.backend.bridge import SQLAlchemyWorker, Worker, send
 from roamcast.mss_station.backend.bridge.workers import loop
-from tests.integration.bridge.tables import Tables
 from tests.support.waiting import TIMEOUT_S, until
 
 TRANSACTIONS = "SELECT string_agg(roamcast.utf8(body), ' ' ORDER BY id) FROM roamcast.inbox GROUP BY done_at ORDER BY 1"
@@ -227,28 +226,6 @@ def test_a_handler_can_erase_its_sender_or_discard_its_own_writes(tables):
     tables.start_worker(handle)
     tables.wait_finished()
     assert (tables.sent(), tables.errors()) == ("a-leaves b2", {})
-
-
-def test_a_worker_uses_the_released_schema_and_follows_its_migration(database):
-    def handle(db, row):
-        if row.text == "a-ends":
-            db.execute("ROLLBACK")
-        send(db, row.text, to="ada")
-
-    with ExitStack() as cleanup:
-        tables = Tables(database, cleanup, lambda db: db.execute(f"CREATE SCHEMA roamcast; {schema.migration(1)}"))
-        tables.add("a1 a-ends b1 a2")
-        tables.start_worker(handle, attempts_max=1)
-        tables.wait_finished()
-        tables.db.execute(schema.migration(2))
-        tables.db.execute("INSERT INTO roamcast.suspects SELECT id FROM generate_series(5, 1000) AS id")
-
-        def is_clearing_marks():
-            tables.add("c1")
-            return tables.all("SELECT count(*) < 996 FROM roamcast.suspects") == [(True,)]
-
-        until(is_clearing_marks, "the worker uses the new table")
-        assert tables.sent().startswith("a1 b1 a2 c1") and list(tables.errors()) == ["a-ends"]
 
 
 def test_the_workers_of_one_process_try_one_crashed_row_at_a_time(tables):

@@ -118,8 +118,7 @@ def test_writes_and_replies_commit_with_the_claim_or_not_at_all(site, kind):
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_retried_handler_books_one_ride_in_the_workers_schema(site, kind):
     site.db.execute("CREATE SCHEMA other")
-    for revision in schema.FILES:
-        site.db.execute(qualified(schema.migration(revision), "other"))
+    site.db.execute(qualified(schema.migration(0), "other"))
     site.db.execute("INSERT INTO other.inbox (kind, sender, body) VALUES ('message', 'a', 'a-stumbles')")
     site.db.execute("INSERT INTO other.heads VALUES (1, 'a')")
     site.start(kind, schema="other")

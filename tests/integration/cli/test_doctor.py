@@ -114,7 +114,7 @@ def test_a_running_group_with_the_defaults_is_cured_and_a_low_file_limit_is_foun
         is_low = hard != resource.RLIM_INFINITY and hard < 2_048
         assert ("open-files" in doctor.checks()) == is_low
         doctor.options = ["--accept", "open-files"] if is_low else []  # only root could raise that limit
-        doctor.cure("open-permissions", "open-topic", "quotas", "backlog-expiry", "failover", "copies")
+        doctor.cure("open-permissions", "open-topic", "quotas", "backlog-expiry")
         doctor.options = []
         assert "not checked: open-files" not in doctor.run()[1]
         if not hasattr(resource, "prlimit"):
@@ -162,22 +162,6 @@ def test_a_station_that_cannot_measure_connections_gets_advice(running, monkeypa
         assert running.run()[0] == 0
 
 
-def test_what_an_older_station_does_not_report_is_named_as_not_checked(running, monkeypatch):
-    collect = status.StatusReport.collect_group
-
-    def as_in_0_5_0(report):
-        sections = collect(report)
-        del sections["station"]["memory_max"], sections["station"]["measures_connections"]
-        return sections
-
-    before = json.loads(running.run("--json")[1])["not_checked"]
-    monkeypatch.setattr(status.StatusReport, "collect_group", as_in_0_5_0)
-    code, output = running.run("--json")
-    assert code == 0
-    assert json.loads(output)["not_checked"].keys() - before == {"unmeasured-connections", "connection-memory"}
-    assert running.advice() == []
-
-
 def test_a_group_without_the_settings_of_new_groups_gets_advice_and_the_same_exit_code(doctor):
     assert doctor.advice() == []
     for name in ("recipient-backlog-max", "forget-after"):
@@ -198,7 +182,6 @@ def test_each_loosened_setting_is_found_and_its_fix_keeps_the_others(doctor):
         *((name, 0, "quotas") for name in ["sender-byte-rate", "sender-backlog-max", "retained-bytes-max"]),
         ("quota-exempt", "*", "quotas"),
         ("spool-bytes-max", "1TiB", "backlog-expiry"),
-        ("failover", "off", "failover"),
         ("copies", 1, "copies"),
         ("durability", "process", "durability"),
         ("relays", "wss://a.example/r ws://b.example/r", "plain-relay"),
@@ -322,3 +305,12 @@ def test_replicas_and_commits_are_made_synchronous(doctor):
             primary.kill()
             code, output = doctor.run()
     assert code == 3 and "the database cannot be checked" in output
+
+
+@pytest.mark.parametrize(("copies", "risk"), [("auto", "has the only copy"), (2, "no message is confirmed while")])
+def test_a_pair_is_told_what_the_failure_of_one_station_costs(copies, risk, capsys):
+    with closing(LocalGroup(2, settings={"copies": copies}, proxies=False)) as group:
+        doctor = Doctor(group.admin.path, capsys)
+        findings = json.loads(doctor.run("--json", "--accept", "failover")[1])["findings"]
+    (text,) = [each["text"] for each in findings if each["check"] in ("stations", "copies")]
+    assert risk in text

@@ -38,7 +38,7 @@ NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def group() -> Iterator[LocalGroup]:
-    with LocalGroup(3, hosts=["office"], settings={"failover": True}) as group:
+    with LocalGroup(3, hosts=["office"]) as group:
         yield group
 
 

@@ -1,4 +1,4 @@
-"""`mss-station message` and `messages` in a process whose standard output is full or closed."""
+"""`mss-station mail send` and `mail read` in a process whose standard output is full or closed."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_unwritable_output_is_reported_and_nothing_is_acknowledged(
     fake_station: FakeStation, to: str, why: str
 ) -> None:
     fake_station.script = lambda request: mails(b"a")
-    assert run_in_shell(fake_station, f"messages . {to}") == (3, f"mss-station: the output cannot be written: {why}\n")
+    assert run_in_shell(fake_station, f"mail read . {to}") == (3, f"mss-station: the output cannot be written: {why}\n")
     assert [one["command"] for one in fake_station.requests] == ["messages"]
 
 
@@ -36,4 +36,4 @@ def test_unwritable_output_is_reported_and_nothing_is_acknowledged(
 def test_an_accepted_message_exits_with_0_even_if_the_output_is_unwritable(fake_station: FakeStation, to: str) -> None:
     fake_station.script = lambda request: {"ok": True, "number": 3}
     expected = "mss-station: message 3 accepted for delivery to s2; the output cannot be written\n"
-    assert run_in_shell(fake_station, f"message . s2 x {to}") == (0, expected)
+    assert run_in_shell(fake_station, f"mail send . s2 x {to}") == (0, expected)

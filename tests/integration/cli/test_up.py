@@ -15,6 +15,7 @@ import pytest
 from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Agent
 from roamcast.mss_station import Admin
+from roamcast.mss_station.cli import main
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.files import read_station
 from tests.support.apis import ADMIN, LOGIN, ApiProcess, Command, write_tokens
@@ -344,3 +345,11 @@ def test_a_wrong_variable_is_named(site, variables, reason):
 def test_a_wrong_token_is_named(site, tmp_path):
     file = write_tokens(tmp_path / "tokens", LOGIN)
     site.up("s1", "--token-file", file).wait_for("refuses the token")  # the option wins over the variable
+
+
+@pytest.mark.parametrize("settings", ["failover=off", "lean-bodies=1000", "away-max"])
+def test_a_wrong_setting_in_the_environment_names_its_variable(settings, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("ROAMCAST_SETTINGS", settings)
+    options = "--id s1 --group g --hosts 127.0.0.1:1 --stations 127.0.0.1:2 --peers http://127.0.0.1:3 --token-file t"
+    assert main(["up", str(tmp_path / "s1"), *options.split()]) == 2
+    assert "ROAMCAST_SETTINGS: " in capsys.readouterr().err

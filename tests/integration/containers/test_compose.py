@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.releases import V0_3
+from roamcast.transport.version import package_version
 from tests.integration.containers.project import STATIONS
 from tests.integration.containers.stand_ins import ROOT
 from tests.support.tools import find_tool, lacking
@@ -53,27 +53,36 @@ def test_a_certificate_is_renewed_a_station_returns_and_a_token_is_deleted(proje
     assert project.request("/v1/hosts/phone-ada", project.secret("admin-token"))[0] == 200
 
 
-@pytest.fixture
-def released(tmp_path) -> Path:
-    """A checkout of 0.3.0."""
-    archive = subprocess.run([find_tool("git"), "archive", "--prefix=old/", V0_3.commit], cwd=ROOT, capture_output=True)
+def start_release(version: str, commit: str, engine, project, home: Path) -> None:
+    archive = subprocess.run([find_tool("git"), "archive", "--prefix=old/", commit], cwd=ROOT, capture_output=True)
     if archive.returncode:
-        lacking(f"the commit of {V0_3}", "use a clone with the whole history")
-    subprocess.run(["tar", "-x"], cwd=tmp_path, input=archive.stdout, check=True)
-    return tmp_path / "old"
-
-
-def test_the_deployment_of_0_3_is_upgraded_as_the_manual_says(released, engine, project):
-    engine.build(released, f"roamcast:{V0_3}")
-    project.check_out(released)
+        lacking(f"the commit of {version}", "use a clone with the whole history")
+    subprocess.run(["tar", "-x"], cwd=home, input=archive.stdout, check=True)
+    engine.build(home / "old", f"roamcast:{version}")
+    project.check_out(home / "old")
     project.start()
+
+
+def test_the_deployment_of_0_6_is_upgraded_by_one_command(engine, project, tmp_path):
+    start_release("0.6.0", "c0dfb817", engine, project, tmp_path)
+    with project.traffic():
+        project.check_out(ROOT)
+        project.follow("operations/containers.md", "Upgrade")
+        project.await_stations()
+        project.await_answers("the upgrade")
+    for service in (*STATIONS, "api1", "api2", "api3", "relay"):
+        assert package_version() in project.compose(f"exec -T {service} mss-station --version")
+    project.follow("operations/containers.md", "Check the deployment")
+
+
+def test_the_secrets_and_the_database_of_0_3_are_converted_as_the_manual_says(engine, project, tmp_path):
+    start_release("0.3.0", "b0b2b997", engine, project, tmp_path)
     with project.traffic():
         assert project.sql("SHOW is_superuser") == "on"
         project.check_out(ROOT)
-        project.follow("reference/upgrades.md", "The Compose file of 0.3.0")
+        project.follow("operations/containers.md", "Older secrets and databases")
+        project.await_stations()
         project.await_answers("the upgrade")
         project.compose("exec -T postgres sh < demote-role.sh")
     assert project.sql("SHOW is_superuser") == "off"
-    for station in STATIONS:
-        assert V0_3.version not in project.compose(f"exec -T {station} mss-station --version")
     project.follow("operations/containers.md", "Check the deployment")

@@ -173,9 +173,10 @@ def test_the_kubernetes_manifest_meets_the_schemas():
     objects = kubernetes_objects()
     for each in objects:
         kubernetes_validate.validate(each, kubernetes_validate.latest_version(), strict=True)
-    pods = [each["spec"]["template"]["metadata"]["labels"] for each in objects if "template" in each["spec"]]
-    selectors = [each["spec"]["selector"] for each in objects]
-    assert all(selector.get("matchLabels", selector) in pods for selector in selectors)
+    specs = [each["spec"] for each in objects if "selector" in each.get("spec", {})]
+    pods = [spec["template"]["metadata"]["labels"] for spec in specs if "template" in spec]
+    selectors = [spec["selector"].get("matchLabels", spec["selector"]) for spec in specs]
+    assert all(any(selector.items() <= labels.items() for labels in pods) for selector in selectors)
     headless, stations = (each["spec"] for each in objects[:2])
     assert (headless["publishNotReadyAddresses"], stations["podManagementPolicy"]) == (True, "Parallel")
     assert stations["updateStrategy"]["type"] == "OnDelete"

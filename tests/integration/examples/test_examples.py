@@ -71,12 +71,12 @@ def test_demo_runs_and_its_verdict_is_good(start_example: Callable[..., Example]
 @pytest.mark.long
 def test_demo_kills_the_gateway_between_two_sites(start_example: Callable[..., Example], seed: int) -> None:
     demo = start_example("demo", "--clusters", "--stations", 5, "--hosts", 4, "--seconds", 6, "--seed", seed)
-    assert_in_order([*TAKEOVER, "Failover was on"], good_output(demo))
+    assert_in_order(TAKEOVER, good_output(demo))
 
 
 def test_demo_runs_on_a_shaped_network(start_example: Callable[..., Example], seed: int) -> None:
     output = good_output(start_example("demo", "--network", "3g", "--hosts", 4, "--seconds", 6, "--seed", seed))
-    assert_in_order([*GROUP_CHANGES, "Failover was on"], output)
+    assert_in_order(GROUP_CHANGES, output)
     latency = re.search(r"latency p50 +([\d,.]+) ms", output)
     assert latency, output
     assert float(latency[1].replace(",", "")) >= 1000 * PROFILES["3g"].round_trip_s, "hosts bypassed the shaped links"

@@ -23,7 +23,7 @@ from tests.tiers import sample_size
 @pytest.fixture(scope="module")
 def group() -> Iterator[LocalGroup]:
     """With one copy, a station that is cut off goes on enrolling hosts."""
-    with LocalGroup(3, hosts=["office"], settings={"failover": True, "copies": 1}) as group:
+    with LocalGroup(3, hosts=["office"], settings={"copies": 1}) as group:
         yield group
 
 

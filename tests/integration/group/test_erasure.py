@@ -17,7 +17,7 @@ from tests.support.forking import run_forked
 from tests.support.remains import marked, marks_in
 from tests.support.waiting import TIMEOUT_S, until
 
-SETTINGS = {"failover": "on", "presence": "on", "presence-grace": "1s", "spool-grace": "100ms"}
+SETTINGS = {"presence": "on", "presence-grace": "1s", "spool-grace": "100ms"}
 TOPICS = ["news", "motd", "pos.<host>"]
 SIZES = (30, 100, 1_500, 4_100, 200_000)
 DELETED_S = 3 * TIMEOUT_S

@@ -1,4 +1,4 @@
-"""With failover on, hosts continue while a station is killed, restarted, frozen or destroyed."""
+"""Hosts continue while a station is killed, restarted, frozen or destroyed."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ AWAKE = ["a", "b", "c"]
 def begin(make_bench: Callable[..., Bench], **settings: str) -> Bench:
     """Start three stations. All hosts are subscribed to TOPIC, and the sleeper is suspended."""
     bench = make_bench()
-    for name, value in {"failover": "on", "spool-grace": "100ms", **settings}.items():
+    for name, value in {"spool-grace": "100ms", **settings}.items():
         bench.configure(name, value)
     station_command("topics", "add", bench.station("s1").directory, TOPIC)
     bench.cluster.start()
-    wait_failover(bench, settings.get("failover", "on") == "on")
+    station_command("config", "sync", bench.station("s1").directory)
     bench.hosts(PLACES)
     for host in PLACES:
         bench.ask(host, "subscribe", topic=TOPIC)
@@ -35,11 +35,6 @@ def begin(make_bench: Callable[..., Bench], **settings: str) -> Bench:
         bench.wait_stored(host)
     bench.ask("sleeper", "suspend")
     return bench
-
-
-def wait_failover(bench: Bench, enabled: bool = True) -> None:
-    for station in bench.cluster.stations:
-        until(lambda station=station: station.status()["failover"]["enabled"] == enabled, "the setting has replicated")
 
 
 def publish(bench: Bench, host: str, retain: bool = False) -> None:
@@ -112,7 +107,7 @@ def test_hosts_continue_while_their_station_is_dead(make_bench: Callable[..., Be
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("copies", ["1", "2"])
+@pytest.mark.parametrize("copies", ["1", "auto"])
 def test_hosts_continue_during_a_rolling_restart(make_bench: Callable[..., Bench], copies: str) -> None:
     bench = begin(make_bench, copies=copies)
     bench.load(AWAKE, rate=10)
@@ -174,20 +169,3 @@ def test_a_destroyed_disk_loses_nothing(make_bench: Callable[..., Bench]) -> Non
     until(lambda: all(len(station.status()["peers"]) == 1 for station in bench.cluster.members), "s1 is removed")
     drain(bench)
     finish(bench, ("clean", "undecided"))  # the destroyed station's log is missing
-
-
-def test_failover_is_turned_on_in_a_running_group(make_bench: Callable[..., Bench]) -> None:
-    """Attached hosts get their tokens without a restart. The sleeper has none, and attaches after s1 is back."""
-    bench = begin(make_bench, failover="off")
-    bench.load(AWAKE, rate=10)
-    exchange(bench, AWAKE)
-    bench.configure("failover", "on")
-    wait_failover(bench)
-    assert [station.status()["failover"]["copies"] for station in bench.cluster.stations] == [2, 2, 2]
-    exchange(bench, AWAKE)
-    bench.place("a", "s1")
-    bench.station("s1").kill()
-    exchange(bench, AWAKE)
-    bench.cluster.start()
-    drain(bench)
-    finish(bench)

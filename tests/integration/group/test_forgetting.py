@@ -23,7 +23,7 @@ from tests.support.passing_days import AgeingGroup, query, wait_deleted, wait_wi
 from tests.support.waiting import TIMEOUT_S, until
 from tests.unit.analytics.auditing import engine
 
-SETTINGS = {"failover": "on", "presence": "on", "presence-grace": "100ms", "spool-grace": "100ms"}
+SETTINGS = {"presence": "on", "presence-grace": "100ms", "spool-grace": "100ms"}
 
 
 def names_at(station):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.support.harness import PATIENT, Bench, until
+from tests.support.harness import PATIENT, Bench
 
 DELAY_S = 0.1
 """The one-way delay between stations in the tests that move within a round trip."""
@@ -44,7 +44,7 @@ def test_moves_with_pauses_below_a_round_trip(make_bench: Callable[..., Bench]) 
 
 @pytest.mark.quick
 def test_old_station_down_during_the_handoff(make_bench: Callable[..., Bench]) -> None:
-    """The new station names the one it waits for. When that one is back, the host receives everything."""
+    """The new station admits the host by its token. It receives everything, and nothing again later."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2", "c": "s3"}, settings=PATIENT)
     bench.send("b", 5)
@@ -53,15 +53,11 @@ def test_old_station_down_during_the_handoff(make_bench: Callable[..., Bench]) -
     bench.send("c", 20, to="a")
     bench.wait_stored("c")
     bench.move("a", "s2")
-    waiting = until(lambda: bench.status("a")["waiting"], "a receives WAIT")
-    assert waiting["station"] in ("s1", 1), waiting
-    bench.send("a", 5)
-    bench.run_for(2)
-    assert bench.status("a")["state"] != "open"
-    assert len(bench.progress().missing_at("a")) >= 20
-    bench.station("s1").spawn()
     bench.wait_attached("a", "s2")
-    assert not bench.status("a")["waiting"]
+    bench.send("a", 5)
+    bench.wait_delivered()
+    bench.station("s1").start()
+    bench.place("a", "s1")
     bench.settle()
 
 

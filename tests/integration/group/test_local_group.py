@@ -107,7 +107,7 @@ def test_refreshing_a_credential_keeps_its_routes(group):
         Agent(file)
 
 
-def test_a_station_that_is_cut_off_serves_its_hosts_and_catches_up(group):
+def test_a_station_that_is_cut_off_sends_its_hosts_away_and_catches_up(group):
     with group.agent("near", "s1") as near, group.agent("far", "s3") as far:
         group.cut("s3")
         wait_for(lambda: not group.station("s3").linked_peers(), "s3 to notice")
@@ -115,10 +115,10 @@ def test_a_station_that_is_cut_off_serves_its_hosts_and_catches_up(group):
         group.sync()
         assert [station.admin.settings.get("away-max").is_set for station in group.stations] == [True, True, False]
         assert far.send("near", "over the gap").wait(TIMEOUT_S) == "stored"
-        assert near.receive(0.2) is None
+        assert near.receive(TIMEOUT_S).body == b"over the gap"
+        assert far.status["station"] != "s3"
         group.restore("s3")
         assert group.station("s3").admin.settings.get("away-max").is_set
-        assert near.receive(TIMEOUT_S).body == b"over the gap"
 
 
 def test_messages_survive_a_kill_and_restarts_of_station_and_agent(group):

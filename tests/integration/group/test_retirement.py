@@ -21,10 +21,12 @@ SLEEPER = "e"
 RETIRE_S = 90.0
 
 
-def begin(make_bench: Callable[..., Bench], **load: Any) -> Bench:
+def begin(make_bench: Callable[..., Bench], copies: str = "auto", **load: Any) -> Bench:
     """Start three stations under load, with one host of s3 suspended."""
     bench = make_bench()
     bench.configure("spool-grace", "1s")
+    if copies != "auto":
+        bench.configure("copies", copies)
     bench.hosts(PLACES)
     bench.load(AWAKE, among=["s1", "s2"], **load)
     bench.run_for(0.5)
@@ -62,7 +64,7 @@ def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Benc
     bench = begin(make_bench, rate=10)
     third = bench.station("s3")
     expected = {"id": "s3", "state": "retiring", "heir": "s1", "linked": True, "parts": False}
-    expected |= {"copies_before": 1, "copies_after": 1, "stranded": 0, "stranded_examples": []}
+    expected |= {"copies_before": 2, "copies_after": 2, "stranded": 0, "stranded_examples": []}
     assert retire(bench, "s3") == expected
     assert third.wait_end(RETIRE_S) == 0, third.output()[-2000:]
     assert "s3 has been retired; station s1 has taken its place" in third.output()
@@ -152,9 +154,10 @@ def test_an_old_copy_of_a_retired_station_is_rejected_and_exits(
     assert bench.settle().gaps == 0
 
 
-def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench]) -> None:
-    """Replicated messages are delivered once. The rest get a `lost` receipt and reach no other station's hosts."""
-    bench = begin(make_bench, rate=10)
+@pytest.mark.parametrize("copies", ["1", pytest.param("auto", marks=pytest.mark.long)])
+def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench], copies: str) -> None:
+    """Only with one copy are stored messages lost. They get a `lost` receipt and reach no other station's hosts."""
+    bench = begin(make_bench, copies, rate=10)
     third = bench.station("s3")
     for other in ("s1", "s2"):
         bench.station_proxy("s3", other).blackhole()
@@ -175,7 +178,7 @@ def test_a_station_is_lost_for_good_under_load(make_bench: Callable[..., Bench])
     bench.wait_attached(SLEEPER)
     bench.run_for(1.0)
     assert retire(bench, "s3", "--lost", "--release", at="s2")["released"]
-    assert bench.settle(more_than=100).gone > 0
+    assert (bench.settle(more_than=100).gone > 0) == (copies == "1")
     history = bench.history()
     gone = {event.uid for events in history.events.values() for event in events if event.outcome == "lost"}
     elsewhere = {event.uid for host in ("a", "b") for event in history.events[host] if event.kind == "delivered"}
@@ -194,6 +197,9 @@ def test_messages_queued_for_a_lost_station_arrive_after_an_agent_restart(make_b
     bench.send("c")
     until(lambda: delivered() == 1, "the first message has reached s1")
     bench.wait_stored("c")
+    elsewhere = [bench.host_proxy("c", station) for station in ("s1", "s2")]
+    for proxy in elsewhere:  # otherwise the host would fail over before it has queued anything
+        proxy.refuse()
     bench.station("s3").kill()
     until(lambda: bench.status("c")["state"] != "open", "the host has noticed")
     bench.send("c", 5)
@@ -202,6 +208,8 @@ def test_messages_queued_for_a_lost_station_arrive_after_an_agent_restart(make_b
     bench.station("s3").retired = True
     bench.wait_unlinked("s1", "s3")
     retire(bench, "s3", "--lost")
+    for proxy in elsewhere:
+        proxy.heal()
     bench.worker("w2").start()
     bench.wait_attached("c")
     bench.settle()

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from roamcast.mh_agent import Agent, Message
-from roamcast.middleware.model.host_frames import VERSION_1_7, Ack, Hello, Refused, Uack
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Refused, Uack
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.station.conftest import PING_S, RawHost
 from tests.support.waiting import TIMEOUT_S, until
@@ -17,7 +17,7 @@ from tests.support.waiting import TIMEOUT_S, until
 
 @pytest.fixture
 def group():
-    with LocalGroup(3, settings={"failover": "on"}, proxies=False) as running:
+    with LocalGroup(3, proxies=False) as running:
         yield running
 
 
@@ -60,7 +60,7 @@ def test_false_claims_of_a_rollback_stop_no_station(group, proof):
     group.enrol(liars, "s1")
     for name in liars:
         with closing(RawHost(group.credential(name), 1)) as host:
-            host.send(Ack(1, host.attach().at))
+            host.attach()
             host.broadcast(1, b"bound")
             host.receive(Uack)
     for station in group.stations:
@@ -70,7 +70,7 @@ def test_false_claims_of_a_rollback_stop_no_station(group, proof):
     for slot, station in enumerate(group.stations, 1):
         for name in liars:
             with closing(RawHost(group.credential(name), slot)) as host:
-                host.send(Hello(VERSION_1_7, name, 77, False, 9, slot, 8, 0, 1, PING_S, proof=proof))
+                host.send(Hello(PROTOCOL_VERSION, name, 77, False, 9, slot, 8, 0, 1, PING_S, proof=proof))
                 assert host.receive(Refused).code == "bad-claim"
             until(lambda s=station, name=name: f"unproven-claim: host={name}" in s.output(), "the log names the host")
     ada = group.agent("ada")

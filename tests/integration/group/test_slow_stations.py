@@ -28,10 +28,10 @@ def test_a_station_joins_and_everything_crosses_the_link_once(tmp_path: Path) ->
             send(ada, "bob", random_bodies(1, LARGEST))
         s2.spawn()
         until(s2.serves, "the snapshot has arrived")
-        station_command("message", s1.directory, "s2", "x" * (LARGEST // 4))
+        station_command("mail", "send", s1.directory, "s2", "x" * (LARGEST // 4))
         station_command("config", "set", s1.directory, "settings/presence", "on")
         until(lambda: not s1.status()["mail"]["waiting"], "the mail is acknowledged")
-        station_command("message", s1.directory, "s2", "behind any retransmissions")
+        station_command("mail", "send", s1.directory, "s2", "behind any retransmissions")
         until(lambda: s2.status()["mail"]["inbox"]["mails"] == 2, "all mail has arrived")
         payload_bytes = LARGEST + LARGEST // 4
         assert payload_bytes < cluster.links.of_stations["s1", "s2"].bytes_up < 1.15 * payload_bytes

@@ -37,7 +37,7 @@ def test_killed_at_a_named_point(make_bench: Callable[..., Bench], point: str) -
 
 def test_killed_between_a_confirmation_and_its_commit(tmp_path: Path) -> None:
     """With two copies, every second commit follows a confirmation. The sender returns with that one's proof."""
-    with LocalGroup(3, hosts=["ada", "bob"], settings={"failover": "on"}, directory=tmp_path) as group:
+    with LocalGroup(3, hosts=["ada", "bob"], directory=tmp_path) as group:
         for other in ("s2", "s3"):
             group.cut("ada", other)
         victim, ada, bob = group.station("s1"), group.agent("ada"), group.agent("bob")

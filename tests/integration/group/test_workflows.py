@@ -66,9 +66,9 @@ def test_a_setting_reaches_the_other_station(shared_group):
 
 
 def test_station_mail_is_printed_once(shared_group):
-    run(shared_group, "mss-station message north south 'backup done'", "message 1 accepted for delivery to south")
-    run_until(shared_group, "mss-station messages south", "north backup done")
-    run(shared_group, 'test -z "$(mss-station messages south)"')
+    run(shared_group, "mss-station mail send north south 'backup done'", "message 1 accepted for delivery to south")
+    run_until(shared_group, "mss-station mail read south", "north backup done")
+    run(shared_group, 'test -z "$(mss-station mail read south)"')
 
 
 def test_an_embedded_station_sends_mail_to_a_command(own_group):
@@ -87,8 +87,8 @@ with Station("north") as station:
 """
     (own_group.home / "program.py").write_text(program)
     run(own_group, "kill $(cat north/lock); flock north/lock true; python -u program.py > program.out &")
-    run_until(own_group, "mss-station messages south", "north how far are you?")
-    run(own_group, "mss-station message south north 'half way'")
+    run_until(own_group, "mss-station mail read south", "north how far are you?")
+    run(own_group, "mss-station mail send south north 'half way'")
     run_until(own_group, "cat program.out", "number 1", "b'half way'")
 
 

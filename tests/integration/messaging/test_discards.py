@@ -133,9 +133,10 @@ def test_the_recipient_loses_its_state(start, tmp_path):
     assert read(group.agent("phone", state=tmp_path / "second"), "kept") == ["<state lost>", "kept"]
 
 
-@pytest.mark.parametrize("failover", ["off", "on"])
-def test_a_station_is_lost_with_the_only_copy(start, failover):
-    group = start(2, settings={"failover": failover}, topics=["news"])
+@pytest.mark.parametrize("copies", ["1", "auto"])
+def test_a_station_is_lost_with_the_only_copy(start, copies):
+    """With `auto`, that takes two faults: s1 gives up the second copy after the cut, and is then destroyed."""
+    group = start(2, settings={"copies": copies}, topics=["news"])
     ada, cy, sleeper = group.agent("ada", "s1"), group.agent("cy", "s2"), group.agent("sleeper", "s2")
     cy.subscribe("news")
     read(cy, "<subscribed>")
@@ -159,7 +160,7 @@ def test_a_station_is_lost_with_the_only_copy(start, failover):
 
 
 def test_the_backlog_of_a_lost_stations_hosts_is_released(start):
-    group = start(3, settings={"failover": "on"})
+    group = start(3)
     office = group.agent("office", "s2")
     group.agent("phone", "s1").close()
     store(office, "phone", "discarded")
@@ -226,10 +227,10 @@ def test_a_station_is_lost_with_mail_for_it(start):
     group = start(2)
     sender = group.station("s2")
     group.cut("s1", "s2")
-    station_command("message", sender.directory, "s1", "discarded")
+    station_command("mail", "send", sender.directory, "s1", "discarded")
     destroy(group, "s1")
     until(lambda: sender.status()["mail"]["lost"], "the operator is told")
-    assert json.loads(station_command("messages", sender.directory, "--json")) == {"lost": [1], "to": "s1"}
+    assert json.loads(station_command("mail", "read", sender.directory, "--json")) == {"lost": [1], "to": "s1"}
 
 
 def test_a_lifetime_ends(start):

@@ -23,7 +23,7 @@ YEAR_US = 365 * 86_400 * 10**6
 
 @pytest.fixture(scope="module")
 def group():
-    with LocalGroup(3, topics=["door", "gate"], settings={"failover": "on", "lean-bodies": "1024"}) as running:
+    with LocalGroup(3, topics=["door", "gate"]) as running:
         yield running
 
 

@@ -24,17 +24,16 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["handoff", "failover"])
-def group(request: pytest.FixtureRequest) -> Iterator[LocalGroup]:
-    settings = {"failover": request.param, "spool-grace": "100ms", **({} if request.param else {"lean-bodies": 1_000})}
-    with LocalGroup(2, topics=["news"], settings=settings, proxies=False) as group:
+@pytest.fixture(scope="module")
+def group() -> Iterator[LocalGroup]:
+    with LocalGroup(2, topics=["news"], settings={"spool-grace": "100ms"}, proxies=False) as group:
         yield group
 
 
-@pytest.fixture(params=[False, True], ids=["cursor", "token"])
-def lone_station(request: pytest.FixtureRequest) -> Iterator[LocalGroup]:
+@pytest.fixture
+def lone_station() -> Iterator[LocalGroup]:
     """A group in which a slow attachment cannot take an agent to another station."""
-    with LocalGroup(settings={"failover": request.param}, proxies=False) as group:
+    with LocalGroup(proxies=False) as group:
         yield group
 
 

@@ -168,14 +168,14 @@ def test_killed_stations_neither_lose_nor_duplicate_nor_reorder_mail(tmp_path: P
 def printed(directory: Path) -> list[Name]:
     """Return the mail that ``mss-station messages`` prints in two runs, the first of which is stopped by SIGTERM."""
     lines: list[str] = []
-    command = ["mss-station", "messages", str(directory), "--follow", "--json"]
+    command = ["mss-station", "mail", "read", str(directory), "--follow", "--json"]
     reading = ForkedProcess(command, stdout=subprocess.PIPE, text=True)
     with reading.stdout:
         lines.append(reading.stdout.readline())
         reading.send_signal(signal.SIGTERM)
         lines += reading.stdout.readlines()
         assert reading.wait(60) == 0
-    done = run_forked("mss-station", "messages", directory, "--json")
+    done = run_forked("mss-station", "mail", "read", directory, "--json")
     assert done.returncode == 0, done.stderr
     mails = [json.loads(line) for line in [*lines, *done.stdout.splitlines()]]
     assert [mail["position"] for mail in mails] == list(range(1, len(mails) + 1))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from contextlib import closing
 
 import pytest
 
@@ -11,9 +10,6 @@ from examples.support.cluster import Cluster
 from examples.support.commands import station_command
 from roamcast.mss_station.log.files import segments
 from tests.integration.outcomes import stored, texts, wait_replicated
-from tests.soak.operations.code import Code
-from tests.soak.operations.group import Group
-from tests.soak.operations.history import History
 from tests.support import machine_faults
 from tests.support.machine_faults import shift_clock
 from tests.support.waiting import TIMEOUT_S, until
@@ -38,12 +34,13 @@ def wait_aside(station):
 
 
 def assert_no_clock_is_ahead(group):
-    assert max(station.status()["hlc"] for station in group.stations) / 1e6 < time.time() + TTL_S
+    running = [station for station in group.stations if station.running]
+    assert max(station.status()["hlc"] for station in running) / 1e6 < time.time() + TTL_S
 
 
 @pytest.mark.full("ahead", "behind")
 def test_a_station_steps_aside_after_a_step_of_its_clock_and_returns(tmp_path, lead_s):
-    with Cluster(tmp_path, 3, settings={"failover": "on"}, launch=machine_faults.launch) as group:
+    with Cluster(tmp_path, 3, launch=machine_faults.launch) as group:
         s1, s2, s3 = group.stations
         ada, bob = group.agent("ada", "s3"), group.agent("bob", "s1")
         exchange(ada, bob)
@@ -65,7 +62,7 @@ def test_a_station_steps_aside_after_a_step_of_its_clock_and_returns(tmp_path, l
 
 @pytest.mark.full("ahead")
 def test_a_host_that_cannot_move_loses_nothing_at_a_station_that_starts_with_a_wrong_clock(tmp_path, lead_s):
-    with Cluster(tmp_path, 3, settings={"failover": "off"}, launch=machine_faults.launch) as group:
+    with Cluster(tmp_path, 3, launch=machine_faults.launch) as group:
         _, s2, s3 = group.stations
         ada, bob = group.agent("ada", "s3"), group.agent("bob", "s1")
         exchange(ada, bob)
@@ -76,18 +73,20 @@ def test_a_host_that_cannot_move_loses_nothing_at_a_station_that_starts_with_a_w
         shift_clock(s3, lead_s)
         s3.spawn()
         until(lambda: s3.admin.health().reason != "stopped", "s3 runs")
+        for station in ("s1", "s2"):
+            group.cut("ada", station)
         ada.move("s3")
         ada.resume()
         stored(bob.send("ada", "end"))
-        assert texts(ada) == ["waited"]
         wait_aside(s3)
-        ada.move("s3")
-        until(lambda: "ada" in s3.status()["attached"], "ada is at s3")
-        exchange(ada, bob)
-        assert_no_clock_is_ahead(group)
+        assert s3.status()["attached"] == []
 
         s2.kill()
         until(lambda: s3.admin.health().ready, "the remaining pair serves")
+        assert texts(ada) == ["waited"]
+        assert ada.status["station"] == "s3"
+        exchange(ada, bob)
+        assert_no_clock_is_ahead(group)
         stored(ada.send("bob", "in a pair", ttl=TTL_S))
         assert bob.receive(TIMEOUT_S).expires_at == pytest.approx(time.time() + TTL_S, abs=TTL_S / 2)
 
@@ -112,21 +111,3 @@ def test_a_wrong_clock_deletes_no_invitation_and_no_log(tmp_path, lead_s):
         wait_aside(s3)
         assert len(s3.status()["invitations"]) == 1
         assert before <= set(segments(s3.directory))
-
-
-def test_peers_of_an_earlier_release_are_witnesses(tmp_path, tmp_path_factory, lead_s):
-    code = Code.of("0.5.0", tmp_path_factory.mktemp("released"))
-    with closing(Group(tmp_path, 2, code, History())) as group:
-        (first,) = group.stations
-        first.start()
-        for _ in range(2):
-            group.add(code.check("invite", first.directory).strip()).start()
-        group.wait_all_ready()
-        first.launch = machine_faults.launch
-        first.restart()
-        group.wait_all_ready()
-        shift_clock(first, lead_s)
-        wait_aside(first)
-        shift_clock(first, 0)
-        until(lambda: first.admin.health().ready, "the upgraded station returns")
-        assert_no_clock_is_ahead(group)

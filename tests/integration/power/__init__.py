@@ -5,6 +5,6 @@ stations and Python agents on a loop-mounted ext4 image. Under traffic, they sto
 syncing, and start them from the copy with a new boot id. An unsynced control file must be lost. The applications must
 see every message in causal order, with repeats only after a cut and marked `redelivered`.
 
-A lone station and groups of three, with and without failover, get six cuts each. Two further runs remove the syncs of
-the station or the agents, and must fail. The tests do not model a drive that tears writes or ignores syncs.
+Groups of one, two and three stations get six cuts each. Two further runs remove the syncs of the station or the agents,
+and must fail. The tests do not model a drive that tears writes or ignores syncs.
 """

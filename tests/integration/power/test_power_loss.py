@@ -39,11 +39,9 @@ def play_cuts(image, seed):
     return play
 
 
-@pytest.mark.parametrize(
-    ("stations", "failover"), [(1, "off"), (3, "off"), (3, "on")], ids=["alone", "group", "failover"]
-)
-def test_power_cuts_lose_nothing(play_cuts, stations, failover):
-    done = play_cuts(stations, failover=failover)
+@pytest.mark.parametrize("stations", [1, 2, 3])
+def test_power_cuts_lose_nothing(play_cuts, stations):
+    done = play_cuts(stations)
     assert done.returncode == 0, done.stderr
 
 

@@ -31,9 +31,9 @@ for name in sys.argv[1:]:
 
 EMBEDDING_APPLICATION = """
 import middleware, transport.bus
-import roamcast.mh_agent, roamcast.middleware.rows, roamcast.transport
+import roamcast.mh_agent, roamcast.middleware.model.rows, roamcast.transport
 assert middleware.OWNER == transport.bus.OWNER == "the application"
-assert roamcast.middleware.rows.__name__ == "roamcast.middleware.model.rows"
+assert not hasattr(roamcast.middleware, "OWNER") and not hasattr(roamcast.transport, "OWNER")
 """
 
 FROM_ARCHIVES = """

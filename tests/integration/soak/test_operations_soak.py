@@ -1,4 +1,4 @@
-"""Seeds of `dev.py soak --real --operations`, on the current code and on releases whose faults it must find."""
+"""Seeds of `dev.py soak --real --operations`, on the stations as they are and with faults that it must find."""
 
 from __future__ import annotations
 
@@ -6,11 +6,32 @@ from dataclasses import replace
 
 import pytest
 
+from tests.mutation.mutant import Edit, Mutant
+from tests.mutation.patches import MUTANTS
 from tests.soak.operations.code import Code
 from tests.soak.operations.run import run
 from tests.soak.operations.scenario import Episode, Fault, Scenario
 
 pytestmark = pytest.mark.long
+
+CATCH_UP = "middleware/lan_update/catch_up.py"
+NEVER_BEHIND = Mutant(
+    "never_behind",
+    "A station acts on the part of the configuration that it has.",
+    Edit(CATCH_UP, "CatchUp.comparing", "", "return []"),
+    Edit(CATCH_UP, "CatchUp.behind", "", "return []"),
+    Edit(CATCH_UP, "CatchUp.expected", "", "return []"),
+)
+WAITS_FOR_ALL = Mutant(
+    "waits_for_all",
+    "An enrolment waits for the slowest peer.",
+    Edit(CATCH_UP, "CatchUp._needed", "len(self.peers) - 1", "len(self.peers)"),
+)
+TRUSTS_OWN_CLOCK = Mutant(
+    "trusts_own_clock",
+    "A station uses its clock although both peers contradict it.",
+    Edit("middleware/peer_link/group_clock.py", "GroupClock._agrees", "", "return True"),
+)
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
@@ -18,25 +39,23 @@ def test_operations_neither_lose_nor_stall(tmp_path, seed):
     assert run(replace(Scenario.of(seed), forgets=True), tmp_path, Code()) == []
 
 
-def test_the_soak_fails_stations_that_act_on_a_part_of_their_configuration(tmp_path, tmp_path_factory):
-    code = Code.of("0.4.0", tmp_path_factory.mktemp("released"))
+def test_the_soak_fails_stations_that_act_on_a_part_of_their_configuration(tmp_path):
+    code = Code(mutants=[NEVER_BEHIND, MUTANTS["denial_unchecked"]])
     failures = run(Scenario(1, 3, (Episode("stop"), Episode("kill"))), tmp_path, code)
     kinds = {failure.partition(" (")[0] for failure in failures}
     assert kinds >= {"ready too early after a start", "second host number", "ended subscription"}, failures
 
 
 @pytest.mark.parametrize(
-    ("faults", "expected"),
+    ("mutant", "faults", "expected"),
     [
         # A slow station that happens to miss a heartbeat counts as dead and does no harm, so this case has repetitions.
-        pytest.param(2 * [Fault("slow", 2.2), Fault("slow-return", 2.2)], {"failed sign-up"}, id="disk"),
-        pytest.param([Fault("bulk")], {"failed sign-up"}, id="bulk"),
-        pytest.param([Fault("bulk-stop")], {"stalled delivery", "refused subscription"}, id="stop"),
-        pytest.param([Fault("clock", 3_600)], {"ready station", "lost direct message"}, id="clock"),
+        pytest.param(WAITS_FOR_ALL, 2 * [Fault("slow", 2.2), Fault("slow-return", 2.2)], {"failed sign-up"}, id="disk"),
+        pytest.param(TRUSTS_OWN_CLOCK, [Fault("clock", 3_600)], {"ready station", "lost direct message"}, id="clock"),
     ],
 )
-def test_the_soak_fails_stations_that_one_faulty_peer_holds_up(tmp_path, tmp_path_factory, faults, expected):
-    code = Code.of("0.5.0", tmp_path_factory.mktemp("released"))
+def test_the_soak_fails_stations_that_one_faulty_peer_holds_up(tmp_path, mutant, faults, expected):
+    code = Code(mutants=[mutant])
     failures = run(Scenario(1, 3, (), crowd=300, faults=(Fault("none"), *faults)), tmp_path, code)
     kinds = {failure.partition(" (")[0].partition(" during ")[0] for failure in failures}
     assert kinds >= expected, failures

@@ -22,8 +22,7 @@ pytestmark = pytest.mark.long
 SCENARIO = Scenario(
     seed=1,
     stations=3,
-    failover=True,
-    copies="2",
+    copies="auto",
     episodes=(Episode("kill", ("slow", "crash")), Episode("restore", ("sleep",))),
     fault_s=(0.3, 1.0),
 )

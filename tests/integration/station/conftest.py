@@ -15,7 +15,18 @@ import pytest
 import zmq
 
 from roamcast.mh_agent import Agent
-from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Msg, ResumeToken, UpFrame, Welcome
+from roamcast.middleware.model.fragments import Fragment, Reassembly
+from roamcast.middleware.model.host_frames import (
+    PROTOCOL_VERSION,
+    Ack,
+    Data,
+    DownFrame,
+    Hello,
+    Msg,
+    ResumeToken,
+    UpFrame,
+    Welcome,
+)
 from roamcast.middleware.model.rows import Item
 from roamcast.middleware.model.settings import MS
 from roamcast.mss_station import Admin, Station
@@ -46,6 +57,9 @@ class RawHost:
         known = {station.slot: (station.endpoint, station.key) for station in card.stations}
         endpoint, key = known[slot] if where is None else (where.hosts, where.key)
         self.name, self._enrolled_at = card.name, card.last
+        self._reassembly = Reassembly()
+        self._at = 0
+        """The position at which the latest session began."""
         self._context = new_context()
         self._socket, self.monitor = connect_host(self._context, endpoint, card.keys, key)
 
@@ -68,7 +82,7 @@ class RawHost:
         last_epoch: int = 0,
         c: int = 0,
         last: int | None = None,
-        version: tuple[int, int] = (1, 0),
+        version: tuple[int, int] = PROTOCOL_VERSION,
         token: ResumeToken | None = None,
     ) -> None:
         last = self._enrolled_at if last is None else last
@@ -80,6 +94,10 @@ class RawHost:
         received: list[DownFrame] = []
         while self._socket.poll(max(0, int(1_000 * (end - time.monotonic())))):
             frame = decode_down(self._socket.recv())
+            if isinstance(frame, Fragment):
+                if (whole := self._reassembly.add(frame)) is None:
+                    continue
+                frame = decode_down(whole)
             if isinstance(frame, kind):
                 return frame
             received.append(frame)
@@ -91,12 +109,21 @@ class RawHost:
             pass
         return entries
 
-    def attach(self, e: int = 1, **fields: Any) -> Welcome:
+    def greet(self, e: int = 1, **fields: Any) -> Welcome:
+        """Open a session without confirming it, so that the next HELLO need not name it."""
         self.hello(e, **fields)
-        return self.receive(Welcome)
+        welcome = self.receive(Welcome)
+        self._at = welcome.at
+        return welcome
+
+    def attach(self, e: int = 1, **fields: Any) -> Welcome:
+        """Open a session and confirm it, as an agent does. A join gets no messages until it is confirmed."""
+        welcome = self.greet(e, **fields)
+        self.send(Ack(e, welcome.at))
+        return welcome
 
     def broadcast(self, number: int, body: bytes, e: int = 1) -> None:
-        self.send(Data(e, number, 0, None, body))
+        self.send(Data(e, number, self._at, None, body))
 
     def close(self) -> None:
         self.monitor.close()

@@ -65,17 +65,16 @@ def port_of(endpoint: str) -> int:
     [("[::1]", None, "[::1]"), ("dual.test", "127.0.0.1", "127.0.0.1"), ("reversed.test", "[::1]", "[::1]")],
 )
 def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: str | None, numeric: str) -> None:
-    """Join, links, hosts, PUB/SUB, live clocks and key probes. Nothing listens at the first address of a name."""
+    """Join, links, hosts, live clocks and key probes. Nothing listens at the first address of a name."""
     dns.records = {"dual.test": ["::1", "127.0.0.1"], "reversed.test": ["127.0.0.1", "::1"]}
     group = make_group(0)
     assert init(group, addresses(host, bind)) == 0
-    assert main(["config", "set", str(group.path("s1")), "settings/publish-peers", "1"]) == 0
     s1 = group.start("s1")
     assert join(group, addresses(host, bind)) == 0
     s2 = group.start("s2")
     assert join(group, addresses(host, bind), "s3") == 0
     group.start("s3")
-    until(lambda: link(s1)["published_from"] and link(s2)["published_from"], "PUB/SUB both ways", 40)
+    until(lambda: link(s1)["linked"] and link(s2)["linked"], "linked both ways", 40)
     until(lambda: s2.station._engine.peers.live._clocks._peers, "a clock on the live connection")
     card = read_station(s1.path).info
     group.host(group.enrol("ann"), 1, replace(card, hosts=card.hosts.replace(host, numeric))).attach()

@@ -23,7 +23,7 @@ def patience(monkeypatch):
 
 @pytest.fixture(scope="module")
 def shared_group():
-    with LocalGroup(3, hosts=["ann", "bob", "eve", "phone"], settings={"failover": "on"}) as group:
+    with LocalGroup(3, hosts=["ann", "bob", "eve", "phone"]) as group:
         yield group
 
 

@@ -33,7 +33,7 @@ class Fleet:
         self.running = group.start("s1")
         self.configure(collect_interval=50 * MS, spool_grace=MS)
         self.ann = group.host(credential, 1)
-        self.ann.send(Ack(1, self.ann.attach().at))
+        self.ann.attach()
         self.mail(1)
         assert self.ann.receive(Uack).last_number == 1
         until(lambda: self.running.status()["backlog"]["bytes"] >= len(BODY))
@@ -51,10 +51,10 @@ class Fleet:
     def fetch(self, epoch: int = 1) -> Any:
         """Attach bob, and return it once it has received and acknowledged the mail."""
         bob = self.group.host(self.bob, 1)
-        bob.send(Ack(epoch, bob.attach(epoch).at))
+        bob.attach(epoch)
         ((position, item),) = bob.next_entries()
         assert item.body == BODY
-        bob.send(Ack(epoch, position))
+        bob.send(Ack(epoch, position, (0, item.n)))
         return bob
 
 
@@ -121,7 +121,7 @@ def test_a_discarded_backlog_is_logged_with_its_host(
     fleet: Fleet, until: Until, caplog: pytest.LogCaptureFixture
 ) -> None:
     bob = fleet.group.host(fleet.bob, 1)
-    bob.send(Ack(1, bob.attach().at))
+    bob.attach()
     bob.next_entries()
     fleet.configure(spool_bytes_max=len(BODY) // 2)
     until(lambda: fleet.running.status()["backlog"]["bytes"] == 0)
@@ -141,7 +141,7 @@ def test_status_lists_an_expired_host_until_it_returns_or_is_revoked(
     assert main(["status", path]) == 0
     assert "discarded until they return: bob, eve\n" in capsys.readouterr().out
     bob = fleet.group.host(fleet.bob, 1)
-    bob.send(Ack(1, bob.attach().at))
+    bob.attach()
     until(lambda: fleet.running.status()["expired_hosts"] == ["eve"])
     assert main(["hosts", "revoke", path, "eve"]) == 0
     until(lambda: fleet.running.status()["expired_hosts"] == [])

@@ -30,7 +30,7 @@ def test_clusters_that_lose_their_only_gateway(
     group = make_group(3)
     ann, bob = group.enrol("ann", "s1"), group.enrol("bob", "s3")
     one, two, three = (group.start(name) for name in group.names)
-    configure(group, heartbeat="200ms", down_after="1s", clusters=NO_STANDBY)
+    configure(group, copies="1", heartbeat="200ms", down_after="1s", clusters=NO_STANDBY)
     until(lambda: all(each.status()["clusters"] for each in (one, two, three)))
     assert [each.status()["clusters"]["role"] for each in (one, two, three)] == ["station", "gateway", "station"]
     sender, reader = group.host(ann, 1), group.host(bob, 3)

@@ -14,7 +14,7 @@ import pytest
 
 from examples.support.ports import free_port
 from roamcast.middleware.model.config_records import DropEntry, Entry, PutEntry, PutHistory, Version
-from roamcast.middleware.model.host_frames import Ack, Refused
+from roamcast.middleware.model.host_frames import Refused
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.signing import Signer
@@ -74,14 +74,14 @@ def test_a_setting_holds_at_every_station_at_once(
     for name in group.names:
         group.start(name)
     until(lambda: all(group.knows(name, "ann") for name in group.names))
-    assert group.host(ann, 3).attach().window_entries == 512
+    assert group.host(ann, 3).greet().window_entries == 512
     text = output_of(capsys, group, "s1", "config set", WINDOW, "7")
     assert text.splitlines()[0] == f"{WINDOW} is 7"
     until(lambda: equal(group))
-    assert group.host(ann, 3).attach(2).window_entries == 7
+    assert group.host(ann, 3).greet(2).window_entries == 7
     output_of(capsys, group, "s2", "config delete", WINDOW)
     until(lambda: equal(group))
-    assert group.host(ann, 3).attach(3).window_entries == 512
+    assert group.host(ann, 3).greet(3).window_entries == 512
     assert output_of(capsys, group, "s3", "config get", WINDOW) == "512 (default)\n"
 
 
@@ -105,7 +105,7 @@ def test_a_host_revoked_at_one_station_is_out_at_the_other(make_group: MakeGroup
     second = group.start("s2")
     until(lambda: group.knows("s1", "ann"))
     host = group.host(ann, 2)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     until(lambda: second.status()["attached"] == ["ann"])
     assert main(["hosts", "revoke", str(group.path("s1")), "ann"]) == 0
     assert host.receive(Refused).code == "revoked"
@@ -122,7 +122,7 @@ def test_a_host_with_a_new_key_loses_the_sessions_under_the_old_one(
     first = group.start("s1")
     group.start("s2")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     until(lambda: first.status()["attached"] == ["ann"] and group.knows("s2", "ann"))
     card = json.loads(output_of(capsys, group, "s2", "config get", "hosts/ann", "--json"))["value"]
     output_of(capsys, group, "s2", "config set", "hosts/ann", json.dumps({**card, "key": generate().public}))

@@ -51,7 +51,7 @@ def test_a_flood_is_refused_and_destroys_no_other_mail(
 def test_permissions_follow_their_groups(make_group: Callable[[int], Any], until: Until) -> None:
     group = make_group(1)
     ada, _ = map(group.enrol, ("ada", "bob"))
-    assert main(["groups", "set", str(group.path("s1")), "staff", "bob"]) == 0
+    assert main(["host-groups", "set", str(group.path("s1")), "staff", "bob"]) == 0
     group.configure("may-broadcast", "@staff")
     group.configure("may-send-direct", "Nobody")
     group.start("s1")
@@ -62,7 +62,7 @@ def test_permissions_follow_their_groups(make_group: Callable[[int], Any], until
             "no right to broadcast (settings/may-broadcast)",
             "no right to send direct messages to this host (settings/may-send-direct)",
         ]
-        assert main(["groups", "add", str(group.path("s1")), "staff", "ada"]) == 0
+        assert main(["host-groups", "add", str(group.path("s1")), "staff", "ada"]) == 0
         group.configure("open-recipients", "ada, bob")
         agent.broadcast(b"all")
         agent.send("ada", b"one")

@@ -66,11 +66,11 @@ def assert_stops_as_rolled_back(station):
 
 
 @pytest.mark.long
-@pytest.mark.full("origin-on")
-@pytest.mark.parametrize("failover", ["off", "on"])
+@pytest.mark.full("origin-auto")
+@pytest.mark.parametrize("copies", [1, "auto"])
 @pytest.mark.parametrize("origin", ["s1", "s2"], ids=["origin", "replica"])
-def test_in_a_group_the_station_stops_and_its_host_gets_everything(tmp_path, origin, failover):
-    with LocalGroup(3, hosts=["bob", "ada", "cy"], settings={"failover": failover}, directory=tmp_path) as group:
+def test_in_a_group_the_station_stops_and_its_host_gets_everything(tmp_path, origin, copies):
+    with LocalGroup(3, hosts=["bob", "ada", "cy"], settings={"copies": copies}, directory=tmp_path) as group:
         first, *peers = group.stations
         group.agent("bob", "s1").close()
         broadcast(group, "ada", origin, [EARLIER, DAMAGED])
@@ -85,14 +85,14 @@ def test_in_a_group_the_station_stops_and_its_host_gets_everything(tmp_path, ori
         station_command("recover", first.directory)
         first.start()
         broadcast(group, "ada", "s2", [NEW])
-        warning = [Discontinuity] if failover == "off" else []  # with one copy, the peers cannot rule out a loss
+        warning = [Discontinuity] if copies == 1 else []  # with one copy, the peers cannot rule out a loss
         assert receive_through(group.agent("bob", "s3"), NEW) == [*warning, *STORED, NEW]
 
 
 @pytest.fixture
 def witnessed(tmp_path):
     """A group with two copies in which only s3 runs. It lacks ada's last two messages, and s1 has been killed."""
-    with LocalGroup(3, hosts=["ada", "bob", "cy"], settings={"failover": "on"}, directory=tmp_path) as group:
+    with LocalGroup(3, hosts=["ada", "bob", "cy"], directory=tmp_path) as group:
         first, witness, third = group.stations
         group.agent("bob", "s3").close()
         group.agent("cy", "s3").close()

@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
-import json
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from roamcast.middleware.model.host_frames import VERSION_1_3, Move, NoSession, ResumeToken, Uack, Wait
-from roamcast.middleware.model.settings import DAY
+from roamcast.middleware.model.host_frames import Move, NoSession, ResumeToken, Uack, Wait
+from roamcast.middleware.model.settings import DAY, Settings
 from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station import Admin
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config import schema
+from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.monitoring.health import ProblemKind
 from roamcast.mss_station.runtime import engine
+from roamcast.mss_station.runtime.bootstrap import open_store
+from roamcast.mss_station.setup.init import entry_writes, signed_entry
+from roamcast.mss_station.system.clock import Clock
+from roamcast.mss_station.system.files import read_station
 from tests.integration.station.failover_groups import MakeGroup, Until, attach, failover_group
-from tests.support.joining import invite
 
 
-def test_init_turns_failover_on_and_changes_the_defaults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_init_accepts_failover_and_leaves_the_defaults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = str(tmp_path / "s1")
     assert (
         main(["init", path, "--id", "s1", "--group", "g", "--hosts", "s1:1", "--stations", "s1:2", "--failover"]) == 0
@@ -26,31 +32,61 @@ def test_init_turns_failover_on_and_changes_the_defaults(tmp_path: Path, capsys:
     capsys.readouterr()
     for name in ("failover", "copies", "down-after"):
         assert main(["config", "get", path, f"settings/{name}"]) == 0
-    assert capsys.readouterr().out.splitlines() == ["on", "auto (default)", "3s (default)"]
-    assert main(["config", "delete", path, "settings/failover"]) == 0
-    capsys.readouterr()
-    assert main(["config", "get", path, "settings/copies", "--json"]) == 0
-    assert json.loads(capsys.readouterr().out)["value"] == 1
+    assert capsys.readouterr().out.splitlines() == ["on (default)", "auto (default)", "3s (default)"]
+    assert main(["config", "set", path, "settings/failover", "on"]) == 0
 
 
-@pytest.mark.parametrize("failover", ["off", "on"])
-def test_join_and_status_recommend_failover_to_a_third_station(
-    make_group: MakeGroup, until: Until, closed_endpoint: str, capsys: pytest.CaptureFixture[str], failover: str
+def test_stored_settings_of_withdrawn_modes_are_replicated_and_have_no_effect(
+    make_group: MakeGroup, until: Until, caplog: pytest.LogCaptureFixture, capsys: pytest.CaptureFixture[str]
 ) -> None:
     group = make_group(2)
-    group.configure("failover", failover)
-    first = group.start("s1")
+    path, stored = group.path("s1"), {"failover": "off", "lean-bodies": 1_000, "publish-peers": 1}
+    config, wall = read_station(path), Clock().wall()
+    values = {schema.setting_key(name): schema.setting_value(value) for name, value in stored.items()}
+    with open_store(path, config) as opened:
+        entries = tuple(signed_entry(path, config.info, key, value, wall) for key, value in values.items())
+        opened.store.commit(entry_writes(entries, wall))
+    running = [group.start(name) for name in group.names]
+    second = Admin(group.path("s2"))
+    until(lambda: {entry.key for entry in second.config.list("settings/")} == set(values))
+    for each in running:
+        assert each.call(lambda driver: driver.settings) == Settings()
+        assert each.status()["configuration"]["faults"] == [] and each.status()["failover"]["enabled"]
+    assert second.settings.get("failover").text == "on" and "configuration_fault" not in caplog.text
+    assert [entry.text for entry in second.config.list("settings/")] == [f"{v} (no effect)" for v in stored.values()]
+    assert main(["config", "get", str(second.path), "settings/failover"]) == 0
+    assert capsys.readouterr().out == "on (default)\n"
+    second.config.delete("settings/lean-bodies")
+    for name in ("lean-bodies", "presence"):
+        with pytest.raises(UsageError, match="is not set: nothing to delete"):
+            second.config.delete(f"settings/{name}")
+
+
+def test_a_pair_reports_one_copy_and_stays_ready_until_its_peer_is_back(
+    make_group: MakeGroup, until: Until, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    group, ann = failover_group(make_group, until, 2)
+    first, admin = group.running["s1"], Admin(group.path("s1"))
+    host, _ = attach(group, ann)
+
+    def has_one_copy() -> bool:
+        health = admin.health()
+        assert health.ready
+        return any(problem.kind is ProblemKind.ONE_COPY for problem in health.problems)
+
+    until(lambda: admin.health().ready)
+    assert not has_one_copy() and first.status()["failover"]["copies"] == 2
+    group.running["s2"].stop()
+    host.broadcast(1, b"alone")
+    until(has_one_copy)
+    assert host.receive(Uack).last_number == 1
+    assert first.status()["failover"]["one_copy"] and "one-copy: slot=2" in caplog.text
+    assert main(["status", str(first.path)]) == 0 and "one copy: s2 is down" in capsys.readouterr().out
+    assert main(["health", str(first.path)]) == 0 and "problem (one_copy): s2 is down" in capsys.readouterr().out
+    assert admin.settings.set("presence", True).single_copy
     group.start("s2")
-    until(lambda: first.status()["uplinks"] == "open")
-    assert main(["status", str(first.path)]) == 0
-    assert "settings/failover on" not in capsys.readouterr().out
-    addresses = ["--hosts", "127.0.0.1:1", "--stations", closed_endpoint]
-    assert main(["join", str(group.path("s3")), invite(group), "--id", "s3", *addresses]) == 0
-    assert ("settings/failover on" in capsys.readouterr().err) == (failover == "off")
-    assert main(["status", str(first.path)]) == 0
-    shown = capsys.readouterr().out
-    assert ("settings/failover on" in shown) == (failover == "off")
-    assert ("failover on, 2 copies" in shown) == (failover == "on")
+    until(lambda: not has_one_copy())
+    assert first.status()["failover"]["copies"] == 2
 
 
 def test_a_stopping_station_sends_its_hosts_away_and_leaves_its_entries_with_a_peer(
@@ -118,7 +154,7 @@ def test_a_station_with_a_closed_store_sends_hosts_with_a_token_to_a_peer(make_g
     first, second = group.running["s1"], group.running["s2"]
     until(lambda: second.status()["streams"][0]["stored"] == first.status()["streams"][0]["stored"])
     token = ResumeToken(welcome.grant.base, welcome.grant.base, welcome.grant.past)
-    again = {"last_epoch": 1, "c": welcome.at, "version": VERSION_1_3}
+    again = {"last_epoch": 1, "c": welcome.at}
     with closing(sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         host.broadcast(2, b"not stored")

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from roamcast.mh_agent import Agent, Discontinuity, Message
+from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.station.status import ISOLATED
 from roamcast.mss_station.cli import main
@@ -91,11 +92,13 @@ def test_replacing_stations_names_the_sleeper_that_a_later_failure_cuts_off(
         assert isinstance(message, Message) and message.body == b"while you slept"
 
 
-def test_status_shows_tokens_and_isolation(make_group: MakeGroup, until: Until, run: Run) -> None:
+def test_status_shows_tokens_and_isolation(make_group: MakeGroup, until: Until, run: Run, monkeypatch) -> None:
     group, ann = failover_group(make_group, until, 2, copies="2", heartbeat="100ms")
     first = group.running["s1"]
     until(lambda: first.status()["uplinks"] == "open")
-    group.host(group.enrol("old"), 1).attach()
+    with monkeypatch.context() as patch:
+        patch.setattr(Sessions, "may_grant_token", lambda *_: False)
+        group.host(group.enrol("old"), 1).attach()
     attach(group, ann)
     assert {record["host"]: record["token"] for record in first.status()["records"]} == {"ann": True, "old": False}
     shown = run("status", first.path)
@@ -118,16 +121,15 @@ def test_status_shows_tokens_and_isolation(make_group: MakeGroup, until: Until, 
 
 def test_a_removal_reports_the_copies_that_remain(make_group: MakeGroup, until: Until, run: Run) -> None:
     group = make_group(4)
-    group.configure("failover", "on")
     first = group.start("s1", alone=True)
     retire = ("stations", "retire", first.path)
     shown = run(*retire, "s4", "--lost", "--force")
     assert "also stored on another station" in shown and "are lost" not in shown and "Warning" not in shown
     until(lambda: len(first.status()["peers"]) == 2)
     shown = run(*retire, "s3", "--lost", "--force")
-    assert "also stored on another station" in shown and "Add a station promptly" in shown
-    until(lambda: first.status()["failover"]["copies"] == 1)
+    assert "also stored on another station" in shown and "Warning" not in shown
+    until(lambda: len(first.status()["peers"]) == 1)
     shown = run(*retire, "s3", "--lost", "--release")
     assert "are lost" not in shown and "Warning" not in shown
     shown = run(*retire, "s2", "--lost", "--force")
-    assert "Messages stored only on s2 are lost" in shown and "Warning" not in shown
+    assert "that s2 acknowledged with one copy" in shown and "Add a station promptly" in shown

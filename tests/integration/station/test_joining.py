@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Uack
+from roamcast.middleware.model.host_frames import NoSession, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.state.log_events import begin_log
 from roamcast.mss_station.cli import main
@@ -49,14 +49,16 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     first = group.start("s1")
     asleep = group.host(bob, 1)
     at = asleep.attach().at
-    asleep.send(Ack(1, at))
     until(lambda: first.status()["attached"] == ["bob"])
     asleep.close()
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    began = host.attach().at
     host.broadcast(1, b"before")
     assert host.receive(Uack).last_number == 1
     joiner = JoiningStation(group, "s2").join(invite(group))
+    assert host.receive(NoSession), "a lone station ends its sessions before it gets a peer"
+    host = group.host(ann, 1)
+    host.attach(2, last_epoch=1, c=began)
     assert joiner.done().info.slot == 2
     assert joiner.progress == ["connected to s1, asking to join"]
     second = group.start("s2")
@@ -64,7 +66,7 @@ def test_a_new_station_has_the_groups_messages_and_serves_hosts(make_group: Make
     status = second.status()
     assert status["rows"] + status["backlog"]["entries"] >= 1 and status["group"]["joining"] is None
     there = group.host(bob, 2, joiner.done().info)
-    there.send(Ack(2, there.attach(2, last_epoch=1, c=at).at))
+    there.attach(2, last_epoch=1, c=at)
     assert [item.body for _, item in there.next_entries()] == [b"before"]
     there.broadcast(1, b"after", e=2)
     assert [item.body for _, item in [*host.next_entries(), *host.next_entries()]] == [b"before", b"after"]
@@ -107,7 +109,7 @@ def test_a_new_station_does_not_read_its_snapshot_back_to_begin_its_log(make_gro
     ann, _ = group.enrol("ann"), group.enrol("bob")
     group.start("s1")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     host.broadcast(1, b"waits for bob")
     host.receive(Uack)
     JoiningStation(group, "s2").join(invite(group)).done()
@@ -394,7 +396,7 @@ def test_a_wiped_station_is_a_new_one_and_the_old_directory_stays_out(make_group
     for name in group.names:
         group.start(name)
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     for number in range(1, 6):
         host.broadcast(number, b"%d" % number)
     assert until(lambda: host.receive(Uack).last_number == 5)

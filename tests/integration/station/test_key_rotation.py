@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Uack
+from roamcast.middleware.model.host_frames import Uack
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.keys import NEXT_FILE, read_host_keys
 from roamcast.mss_station.config.stored import read_configuration
@@ -66,7 +66,7 @@ def test_new_keys_take_over_and_the_old_ones_are_refused(make_group: MakeGroup, 
     assert handshake_outcome(second.stations, new.keys, second.key, until) == UP
     assert handshake_outcome(old.info.stations, new.keys, old.info.key, until) == WRONG_KEY
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     host.broadcast(1, b"hosts see nothing of it")
     assert host.receive(Uack).last_number == 1
     assert main(["config", "set", str(group.path("s1")), "settings/window-entries", "7"]) == 0
@@ -127,7 +127,7 @@ def test_the_host_key_changes_at_once_and_the_links_stay(
     ann = group.enrol("ann")
     old = started(group, until)
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     assert main(["keys", "rotate", str(group.path("s1")), "--hosts"]) == 0
     assert "needs a new credential" in capsys.readouterr().out
     key = read_host_keys(group.path("s1")).public

@@ -144,7 +144,8 @@ def test_two_returning_stations_keep_the_hosts_that_the_third_has_enrolled_alone
             for station in others:
                 station.stop()
         until(lambda: not s1.linked_peers(), "s1 is alone")
-        group.begin_bulk_change(s1, 1_000).result()
+        if absence == "stop":  # stations that stayed up wait only `GRACE` for one peer, not for a long transfer
+            group.begin_bulk_change(s1, 1_000).result()
         first = [s1.admin.hosts.enrol(name, public_key=keys[name].public).host for name in keys]
 
         narrow_links(group, s1, round_trip_s=0.25)

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Detach, LiveData, LiveMsg, LiveRefused, Welcome
+from roamcast.middleware.model.host_frames import Detach, LiveData, LiveMsg, LiveRefused
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.mss_station.cli import main
@@ -27,8 +27,7 @@ class Talker:
 
     def __init__(self, host: Any) -> None:
         self.host = host
-        welcome: Welcome = host.attach()
-        host.send(Ack(1, welcome.at))
+        host.attach()
         self.number = 0
 
     def live(self, body: bytes, to: str | None = None) -> None:
@@ -160,13 +159,13 @@ def test_a_station_with_a_wrong_clock_refuses_only_live_messages(
     clock = one.station._engine.clock
     right = clock.wall
     with no_comparison(one):
-        one.call(lambda _: setattr(clock, "wall", lambda: right() + HOUR))
+        one.call(lambda _: setattr(clock, "wall", lambda: right() + 60 * SECOND))  # beyond 5 minutes, hosts move
         group.ann.live(b"x")
         while (refused := group.ann.next(LiveRefused)).code == "quiet":  # refusals of earlier messages
             pass
     jump = re.search(r"has jumped ahead by (\d+) ms, or the machine has slept", refused.text)
     assert refused.code == "clock" and jump, refused
-    assert round(int(jump[1]) / 1_000) == 3_600  # the two clocks are not read at the same instant
+    assert round(int(jump[1]) / 1_000) == 60  # the two clocks are not read at the same instant
     until(lambda: " ms ahead of those of the others" in (one.status()["live_refused"] or ""))
     capsys.readouterr()
     assert main(["status", str(one.path)]) == 0

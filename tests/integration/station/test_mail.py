@@ -72,30 +72,30 @@ def test_the_commands_send_print_and_acknowledge(
         captured = capsys.readouterr()
         return code, captured.out, captured.err
 
-    code, _, error = run("message", first, "s2", "x")
+    code, _, error = run("mail", "send", first, "s2", "x")
     assert code == 3 and "no station runs" in error and f"mss-station run {first}" in error
-    assert run("messages", second)[0] == 3
-    assert run("message", str(group.path("nothing")), "s2", "x")[0] == 2
+    assert run("mail", "read", second)[0] == 3
+    assert run("mail", "send", str(group.path("nothing")), "s2", "x")[0] == 2
     group.start("s1")
-    code, _, error = run("message", first, "s2", "x", "--timeout", "0.1")
+    code, _, error = run("mail", "send", first, "s2", "x", "--timeout", "0.1")
     assert code == 3 and "no peer has answered" in error
     group.start("s2")
     linked(group, until)
-    assert run("message", first, "s2", "one\ttwo\nthree") == (0, "message 1 accepted for delivery to s2\n", "")
-    assert run("message", first, "s2", "h\u00e4", "--json") == (0, '{"number": 2}\n', "")
-    assert run("message", first, "nobody", "x")[0] == 2
+    assert run("mail", "send", first, "s2", "one\ttwo\nthree") == (0, "message 1 accepted for delivery to s2\n", "")
+    assert run("mail", "send", first, "s2", "h\u00e4", "--json") == (0, '{"number": 2}\n', "")
+    assert run("mail", "send", first, "nobody", "x")[0] == 2
     until(lambda: group.running["s2"].status()["mail"]["inbox"]["mails"] == 2)
-    assert run("messages", second, "--keep") == (0, "s1\tone\\ttwo\\nthree\ns1\th\u00e4\n", "")
-    code, out, _ = run("messages", second, "--json")
+    assert run("mail", "read", second, "--keep") == (0, "s1\tone\\ttwo\\nthree\ns1\th\u00e4\n", "")
+    code, out, _ = run("mail", "read", second, "--json")
     assert [json.loads(line) for line in out.splitlines()] == [
         {"sender": "s1", "number": 1, "position": 1, "text": "one\ttwo\nthree"},
         {"sender": "s1", "number": 2, "position": 2, "text": "h\u00e4"},
     ]
-    assert run("messages", second) == (0, "", "")
+    assert run("mail", "read", second) == (0, "", "")
     station = group.running["s2"].station
     until(lambda: group.running["s2"].status()["mail"]["reader"] is None)
     assert station.receive(0) is None
-    code, _, error = run("messages", second)
+    code, _, error = run("mail", "read", second)
     assert code == 3 and "is read by the program in which this station runs" in error
     assert "no reader" in run("status", first)[1] and "0 unread (0 B of 64 MiB)" in run("status", second)[1]
 
@@ -167,7 +167,7 @@ def test_mail_to_a_lost_station_is_reported_to_its_sender_as_lost(
         lambda: group.running["s2"].status()["mail"]["lost"] and group.running["s2"].status()["mail"]["inbox"]["mails"]
     )
     capsys.readouterr()
-    assert main(["messages", str(group.path("s2"))]) == 0
+    assert main(["mail", "read", str(group.path("s2"))]) == 0
     captured = capsys.readouterr()
     assert captured.out == "s1\tgo on\n" and "lost 1 message to s3" in captured.err
     group.running["s1"].stop()

@@ -58,14 +58,14 @@ def test_a_host_learns_of_all_serving_stations(make_group: MakeGroup, until: Unt
     group = make_group(3)
     ann = group.enrol("ann", "s1")
     start(group, until)
-    welcome = group.host(ann, 1).attach()
+    welcome = group.host(ann, 1).greet()
     assert [(id, slot) for id, slot, _, _ in welcome.stations] == [("s1", 1), ("s2", 2), ("s3", 3)]
     for id, _, endpoint, key in welcome.stations:
         stored = record(group, "s1", id)
         assert (endpoint, key.decode()) == (stored.hosts, stored.key_for_hosts)
     assert retire(group, "s2", "s3", "--lost", "--force") == 0
     until(lambda: record(group, "s1", "s3").state == "lost")
-    assert [id for id, *_ in group.host(ann, 1).attach(2).stations] == ["s1", "s2"]
+    assert [id for id, *_ in group.host(ann, 1).greet(2).stations] == ["s1", "s2"]
 
 
 # ---- the command ----

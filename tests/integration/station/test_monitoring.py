@@ -17,7 +17,7 @@ from playwright.sync_api import expect
 from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
-from roamcast.middleware.model.host_frames import Ack, Data, Uack
+from roamcast.middleware.model.host_frames import Data, Uack
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.errors import StoreBusy
@@ -85,7 +85,7 @@ def configure(running: Any, **changes: int) -> None:
 
 def attach(group: Any, credential: Any) -> Any:
     host = group.host(credential, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     return host
 
 

@@ -53,14 +53,13 @@ def bodies_until(agent: Agent, last: bytes) -> list[bytes]:
     return bodies
 
 
-@pytest.mark.parametrize(("stations", "failover"), [(1, False), (2, False), (2, True)])
+@pytest.mark.parametrize("stations", [1, 2])
 def test_a_new_key_shuts_the_lost_device_out_and_keeps_the_rest(
-    make_group: MakeGroup, tmp_path: Path, stations: int, failover: bool
+    make_group: MakeGroup, tmp_path: Path, stations: int
 ) -> None:
     group = make_group(stations)
     admins = start(group)
     first, last = admins[0], admins[-1]
-    first.settings.set("failover", failover)
     first.hosts.enrol_many([NewHost("ann"), NewHost("bob", groups=["crew"])], tmp_path)
     first.topics.add("orders", receive="@crew")
     first.topics.add("chat")

@@ -41,12 +41,10 @@ GAP = "<gap>"
 
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
-    """Start a group with failover, in a folder whose name needs quoting."""
+    """Start a group in a folder whose name needs quoting."""
     monkeypatch.setattr(recovery, "REACH_S", PATIENCE_S)
     with ExitStack() as stack:
-        yield lambda count, proxies=False: stack.enter_context(
-            Cluster(tmp_path / "the group", count, proxies=proxies, settings={"failover": "on"})
-        )
+        yield lambda count, proxies=False: stack.enter_context(Cluster(tmp_path / "the group", count, proxies=proxies))
 
 
 def flip(offset, file):
@@ -428,7 +426,7 @@ def test_a_station_that_was_declared_lost_needs_an_invitation(cluster):
 def test_an_invitation_replaces_a_store_of_a_newer_format(cluster):
     one, other = cluster(2).stations
     other.stop()
-    edit(other.directory, "PRAGMA user_version = 10")
+    edit(other.directory, "PRAGMA user_version = 12")
     assert "Run the release that wrote it" in failure("recover", other.directory, "--force")
     assert states(one)["s2"] == "active"
     station_command("stations", "retire", one.directory, "s2", "--lost", "--force")

@@ -112,9 +112,7 @@ def lone(make_group):
     return group
 
 
-@pytest.mark.parametrize("failover", ["off", "on"])
-def test_a_lone_station_continues_from_its_backup_and_tells_every_host(lone, agent, command, tmp_path, failover):
-    lone.configure("failover", failover)
+def test_a_lone_station_continues_from_its_backup_and_tells_every_host(lone, agent, command, tmp_path):
     lone.start("s1")
     visit(agent, "bob")
     with agent("ada") as ada:

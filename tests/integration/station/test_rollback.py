@@ -12,7 +12,6 @@ from contextlib import closing
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station import Station, StationStopped
 from roamcast.mss_station.errors import StoreWentBack
@@ -57,7 +56,7 @@ def test_a_rolled_back_store_stops_the_station_with_the_remedy(make_group, until
     group.start("s1")
     second = group.start("s2")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     host.broadcast(1, b"one")
     until(lambda: second.status()["streams"][0]["stored"] == 3)
     stop_all(group)

@@ -18,7 +18,7 @@ import zmq
 
 from examples.demo.worker_process import Worker
 from examples.support.commands import station_command
-from roamcast.middleware.model.host_frames import DownFrame, Hello, Refused, Welcome
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, DownFrame, Hello, LinkOptions, Refused, Welcome
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.identity.credential import Credential, read_credential, read_keys
 from roamcast.transport.identity.curve import generate
@@ -144,7 +144,7 @@ def hostile_frames(rng: random.Random) -> list[bytes]:
         frames += [b"\x83\x02\x01" + bytes([major | 27]) + n.to_bytes(8, "big") for n in HUGE]
         frames += [bytes([major | 26]) + b"\xff\xff\xff\xff", bytes([major | 31])]
     frames += [head * DEEP for head in (b"\x81", b"\xa1\x00", b"\xc1", b"\x9f", b"\x5f")]
-    hello = encode_up(Hello((1, 0), "a", 7, False, 1, 1, 0, 0, 1, 5))
+    hello = encode_up(Hello(PROTOCOL_VERSION, "a", 7, False, 1, 1, 0, 0, 1, 5))
     frames += [hello[:cut] for cut in range(len(hello))] + [hello + b"\x00"]
     for _ in range(300):
         broken = bytearray(hello)
@@ -268,8 +268,10 @@ def test_the_id_of_a_former_connection_is_no_proof(make_bench: Callable[..., Ben
     context = new_context()
 
     def hello(link: zmq.Socket[bytes], epoch: int, last_epoch: int) -> DownFrame:
-        link.send(encode_up(Hello((1, 0), "b", 7, False, epoch, 1, last_epoch, -1 if last_epoch else 0, 1, 5)))
-        return decode_down(link.recv())
+        cursor = -1 if last_epoch else 0
+        link.send(encode_up(Hello(PROTOCOL_VERSION, "b", 7, False, epoch, 1, last_epoch, cursor, 1, 5)))
+        answer = decode_down(link.recv())
+        return decode_down(link.recv()) if isinstance(answer, LinkOptions) else answer
 
     first = dealer(context, b, station.hosts)
     assert isinstance(hello(first, 1, 0), Welcome)
@@ -294,7 +296,7 @@ def test_version_and_unknown_kind_are_answered(make_bench: Callable[..., Bench])
         link.send(encode_up(Hello(version, "a", 7, False, 1, 1, 0, 0, 1, 5)))
         answer = decode_down(link.recv())
         assert isinstance(answer, Refused) and answer.code == "version", answer
-        assert f"{version[0]}.{version[1]}" in answer.text and "1.1" in answer.text
+        assert f"{version[0]}.{version[1]}" in answer.text and "1.7" in answer.text
     link.send(b"\x82\x18\x63\x01")
     answer = decode_down(link.recv())
     assert isinstance(answer, Refused) and answer.code not in ("version", "name"), answer

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Leave, Left, NoSession, Ping, Pong, Refused, Uack, Wait, Welcome
+from roamcast.middleware.model.host_frames import Leave, Left, NoSession, Ping, Pong, Refused, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.model.station_frames import Link, Refusal
 from roamcast.mss_station.cli import main
@@ -37,7 +37,7 @@ def test_a_message_reaches_hosts_at_both_stations(make_group: MakeGroup, until: 
     until(lambda: group.knows("s2", "ann") and group.knows("s1", "bob"))
     first, second = group.host(ann, 1), group.host(bob, 2)
     for host in (first, second):
-        host.send(Ack(1, host.attach().at))
+        host.attach()
     first.broadcast(1, b"hello")
     assert first.receive(Uack).last_number == 1
     for host in (first, second):
@@ -51,7 +51,6 @@ def test_a_single_station_accepts_messages_after_a_restart(make_group: MakeGroup
     group.start("s1")
     host = group.host(ann, 1)
     at = host.attach().at
-    host.send(Ack(1, at))
     host.broadcast(1, b"one")
     ((position, _),) = host.next_entries()
     group.running["s1"].stop()
@@ -59,7 +58,6 @@ def test_a_single_station_accepts_messages_after_a_restart(make_group: MakeGroup
     again = group.host(ann, 1)
     welcome = again.attach(2, last_epoch=1, c=at)
     assert welcome.last_number == 1, "acknowledged messages are durable"
-    again.send(Ack(2, welcome.at))
     assert [item.body for _, item in again.next_entries()] == [b"one"]
     assert position == 3, "after the rows of the enrolment and of the binding"
     again.send(Ping(2, welcome.at + 1))
@@ -88,7 +86,7 @@ def test_membership_changes_while_the_station_runs(make_group: MakeGroup, until:
     running = group.start("s1")
     ann = group.enrol("ann")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     until(lambda: running.status()["attached"] == ["ann"])
     assert main(["hosts", "enrol", str(group.path("s1")), "ann", "--out", str(group.path("x.toml"))]) == 2
     assert not group.path("x.toml").exists()
@@ -143,7 +141,7 @@ def test_a_full_store_refuses_messages_with_the_reason_and_recovers(
     ann = group.enrol("ann")
     running = group.start("s1")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     running.execute(f"PRAGMA max_page_count = {running.execute('PRAGMA page_count')}")
     host.broadcast(1, b"x" * 200_000)
     assert host.receive(NoSession), "the core was rebuilt, and the message was not acknowledged"
@@ -156,7 +154,6 @@ def test_a_full_store_refuses_messages_with_the_reason_and_recovers(
     again = group.host(ann, 1)
     welcome = again.attach(2, last_epoch=1, c=0)
     assert welcome.last_number == 0
-    again.send(Ack(2, welcome.at))
     again.broadcast(1, b"x" * 200_000, e=2)
     assert again.receive(Uack).last_number == 1
 
@@ -166,7 +163,7 @@ def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until:
     ann = group.enrol("ann")
     running = group.start("s1")
     host = group.host(ann, 1)
-    host.send(Ack(1, host.attach().at))
+    host.attach()
     other = sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     host.broadcast(1, b"one")
@@ -241,11 +238,11 @@ def test_a_peer_of_another_major_version_is_refused(make_group: MakeGroup) -> No
     context = new_context()
     dealer, monitor = connect_peer(context, card.stations, keys, card.key)
     dealer.setsockopt(28, 10_000)
-    dealer.send(encode_peer(Link((1, 2), "g", "s2", 2, 1, 1, 1, 0, 0, 0, 0)))
+    dealer.send(encode_peer(Link((2, 4), "g", "s2", 2, 1, 1, 1, 0, 0, 0, 0)))
     assert dealer.poll(10_000)
     refusal = decode_peer(dealer.recv())
     assert isinstance(refusal, Refusal) and refusal.code == "version"
-    assert "2.4" in refusal.text and "1.2" in refusal.text
+    assert "2.4" in refusal.text and "3.0" in refusal.text
     assert not running.status()["links"][0]["linked"]
     assert "version" in running.status()["links"][0]["refusal"]
     monitor.close()

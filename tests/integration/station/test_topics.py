@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Detach, Msg, TopicData, Unsubscribed, Welcome
+from roamcast.middleware.model.host_frames import Detach, Msg, TopicData, Unsubscribed, Welcome
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
@@ -23,7 +23,6 @@ class Talker:
         self.host, self.epoch = host, e
         self.welcome: Welcome = host.attach(e, **fields)
         self.number = self.welcome.last_number
-        host.send(Ack(e, self.welcome.at))
 
     def send(self, kind: Kind, topic: str, body: bytes = b"") -> None:
         self.number += 1
@@ -62,7 +61,7 @@ def test_a_permission_revoked_at_one_station_ends_the_subscription_at_another(
     for name in group.names:
         group.start(name)
     one, two = (group.path(name) for name in group.names)
-    command(one, "groups set crew bob")
+    command(one, "host-groups set crew bob")
     command(one, "topics add weather --send ann --receive @crew,ann")
     until(lambda: read_lan(one).entries == read_lan(two).entries)  # the entries may arrive in any order
     assert group.knows("s1", "bob") and "weather" in read_configuration(two)[2].topic_registry.names()
@@ -81,7 +80,7 @@ def test_a_permission_revoked_at_one_station_ends_the_subscription_at_another(
     assert topics_status == {"topics": 1, "last_values": 1, "subscriptions": 1, "presence": False}
     assert "1 retained message, 1 subscription of attached hosts" in command(two, "status")
 
-    command(one, "groups drop crew bob")
+    command(one, "host-groups drop crew bob")
     ended = bob.host.receive(Unsubscribed).ended
     assert [topic for _, _, topic in ended] == ["weather"]
     ann.send(Kind.TOPIC, "weather", b"hail")
@@ -142,11 +141,11 @@ def test_all_requests_of_topics_are_answered_by_a_running_station(
         ("topics add news --send x", "topic news is created"),
         ("topics grant news send y", "may send on news: x, y"),
         ("topics revoke news send x", "may send on news: y"),
-        ("groups set crew x", "hosts of group crew: x"),
-        ("groups add crew y", "hosts of group crew: x, y"),
-        ("groups drop crew x", "hosts of group crew: y"),
+        ("host-groups set crew x", "hosts of group crew: x"),
+        ("host-groups add crew y", "hosts of group crew: x, y"),
+        ("host-groups drop crew x", "hosts of group crew: y"),
         ("config set topics/news/receive @crew", "topics/news/receive is @crew"),
-        ("groups delete crew", "is deleted"),
+        ("host-groups delete crew", "is deleted"),
         ("topics list", "news y @crew"),
         ("topics remove news", "topic news is deleted"),
     ):

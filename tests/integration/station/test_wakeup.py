@@ -187,9 +187,9 @@ def test_a_hanging_backend_delays_neither_messages_nor_the_stop_and_a_restart_re
     until(lambda: {"name": "bob", "direct": True} in backend.next_data()["hosts"], "bob is reported again")
 
 
-def test_with_failover_a_peer_reports_the_hosts_of_a_station_that_is_down(start, backend, monkeypatch):
+def test_a_peer_reports_the_hosts_of_a_station_that_is_down(start, backend, monkeypatch):
     monkeypatch.setattr("roamcast.mss_station.services.waiting.OVERDUE_AFTER", 500 * MS)
-    group, ada, bob = start(2, failover="on", copies="1")
+    group, ada, bob = start(2, copies="1")
     admin = Admin(group.path("s1"))
 
     def is_at_s2():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 
 import pytest
 
@@ -12,9 +11,6 @@ from examples.support.cluster import Cluster
 from examples.support.commands import station_command
 from roamcast.mh_agent import Agent, Subscription
 from tests.integration.station.catch_up_checks import events_before_the_end, is_ready
-from tests.soak.operations.code import Code
-from tests.soak.operations.group import Group
-from tests.soak.operations.history import History
 from tests.support.waiting import TIMEOUT_S, until
 from tests.support.withheld_entries import launch, withheld
 
@@ -39,7 +35,7 @@ def subscribe_before_a_crash(s1, phone, backend):
 @pytest.mark.full("revoked")
 @pytest.mark.parametrize("outcome", ["granted", "revoked", "lost"])
 def test_a_subscription_waits_for_the_station_that_has_accepted_it(tmp_path, outcome):
-    with Cluster(tmp_path, 3, launch=launch, settings={"failover": "on"}) as group:
+    with Cluster(tmp_path, 3, launch=launch) as group:
         s1, s2, s3 = group.stations
         s1.admin.topics.add("club", receive=["@club"])
         backend, phone = group.agent("backend", "s3"), group.agent("phone", "s1")
@@ -63,31 +59,6 @@ def test_a_subscription_waits_for_the_station_that_has_accepted_it(tmp_path, out
         else:
             assert events in (["ended"], ["ended", "ended"]), "s1 may end the first SUB before it has the repeated one"
         until(lambda: not any(each.status()["catch_up"]["awaited"] for each in (s2, s3)), "no station is awaited")
-
-
-@pytest.mark.long
-def test_a_station_of_0_5_does_not_take_an_upgraded_peer_as_a_substitute_for_the_source(tmp_path_factory):
-    code = Code.of("0.5.0", tmp_path_factory.mktemp("released"))
-    with closing(Group(tmp_path_factory.mktemp("group"), 2, code, History())) as group:
-        (s1,) = group.stations
-        s1.start()
-        for _ in range(2):
-            group.add(code.check("invite", s1.directory).strip()).start()
-        group.wait_all_ready()
-        for station in group.stations[:2]:
-            station.launch = launch
-            station.restart()
-        group.wait_all_ready()
-        s1.admin.topics.add("club", receive=["@club"], send=["backend"])
-        s1.admin.groups.add("backend", ["backend"])
-        backend, phone = group.agent("backend", "s2"), group.agent("phone", "s1")
-        group.sync()
-        subscribe_before_a_crash(s1, phone, backend)
-        time.sleep(CHANCE_S)
-        assert group.station("s3").status()["catch_up"]["incomplete"] == ["s1"]
-        s1.start()
-        assert events_before_the_end(backend, phone) == ["kept"]
-        until(lambda: not group.station("s3").status()["catch_up"]["incomplete"], "s3 is complete")
 
 
 def test_a_host_does_not_expire_by_a_limit_that_a_peer_has_raised(tmp_path):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -22,7 +21,7 @@ from roamcast.mss_station.errors import (
     StoreUnwritable,
 )
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
-from tests.support.tools import MOUNT_NAMESPACE, lacking
+from tests.support.small_volume import run_on_small_volume
 from tests.unit.mss_station.store.conftest import is_empty
 from tests.unit.mss_station.store.filling import rows
 from tests.unit.mss_station.store.tampering import contents
@@ -44,14 +43,8 @@ print("free", flush=True)
 
 @pytest.mark.parametrize("child", ["full_disk", "full_backlog", "full_backlog erasing", "full_station"])
 def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
-    mount = f'mount -t tmpfs -o size=24m none "{tmp_path}"'
-    enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
-    if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
-        lacking(*MOUNT_NAMESPACE)
     module, *options = child.split()
-    script = [*enter, f'{mount} && exec "$@"', "sh", sys.executable, "-m", f"{__package__}.{module}", str(tmp_path)]
-    run = subprocess.run(script + options, cwd=CHILDREN.parents[2], capture_output=True, text=True, timeout=120)
-    assert run.stdout == "fine\n", run.stderr
+    run_on_small_volume(tmp_path, f"{__package__}.{module}", *options)
 
 
 def test_a_write_that_the_system_refuses(directory: Path) -> None:

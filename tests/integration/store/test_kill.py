@@ -17,7 +17,7 @@ from roamcast.middleware.model.mail_records import MailImage
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState, LastValue, PutRecord, Stream
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store, read_found, read_history, read_lan
-from tests.compat.releases import V0_5
+from tests.compat.releases import V0_5, V0_6
 from tests.integration.store.children import commit_snapshot, committing, exit_code, migrate, running
 from tests.unit.mss_station.store import ticks
 from tests.unit.mss_station.store.images import JOINING, core_over, in_use
@@ -140,16 +140,21 @@ def test_killed_inside_the_last_part_of_a_snapshot(directory: Path, identity: St
             assert not core_over(image).is_joining
 
 
-@pytest.mark.parametrize("version", [1, 4, 7])
+@pytest.mark.parametrize("version", [1, 4, 7, 9])
 def test_killed_during_a_migration(tmp_path: Path, version: int) -> None:
     """The store keeps its old format and content until the commit, and the next start migrates it."""
-    recorded = V0_5.unpack("group", tmp_path) / "north" if version == 7 else older_store(version, tmp_path)
+    release = {7: V0_5, 9: V0_6}.get(version)
+    recorded = release.unpack("group", tmp_path) / "north" if release else older_store(version, tmp_path)
     identity, before = owner(recorded), dump(recorded)
     undisturbed = copy_store(recorded, tmp_path / "undisturbed")
     Store.open(undisturbed, identity).close()
     after = dump(undisturbed)
-    early = ("ALTER TABLE backlog", "UPDATE lan_history") if version == 7 else ("DROP TABLE held", "INSERT INTO record")
-    points = (*early, "UPDATE stream", "COMMIT", "PRAGMA synchronous")
+    early = {7: ("ALTER TABLE backlog", "UPDATE lan_history", "UPDATE stream"), 9: ("PRAGMA user_version =",)}
+    points = (
+        *early.get(version, ("DROP TABLE held", "INSERT INTO record", "UPDATE stream")),
+        "COMMIT",
+        "PRAGMA synchronous",
+    )
     for point in points:
         directory = copy_store(recorded, tmp_path / point)
         with running(migrate, directory, identity, point) as child:

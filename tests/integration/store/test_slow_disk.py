@@ -15,7 +15,7 @@ from tests.support.waiting import until
 @pytest.mark.full("0.3")
 @pytest.mark.parametrize("sync_s", [0.3, 2.5])
 def test_a_slow_disk_is_a_problem_until_it_recovers(tmp_path, sync_s):
-    with Cluster(tmp_path, 3, settings={"failover": "on"}, launch=machine_faults.launch) as group:
+    with Cluster(tmp_path, 3, launch=machine_faults.launch) as group:
         s3 = group.station("s3")
         ada = group.agent("ada", "s3")
 

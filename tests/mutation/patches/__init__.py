@@ -7,6 +7,7 @@ from tests.mutation.patches import (
     failover,
     lifetimes,
     mobile_host,
+    pair,
     protocols,
     reference,
     regressions,
@@ -14,5 +15,5 @@ from tests.mutation.patches import (
     topics,
 )
 
-AREAS = (station_side, failover, topics, catch_up, lifetimes, mobile_host, protocols, reference, regressions)
+AREAS = (station_side, failover, topics, catch_up, lifetimes, mobile_host, pair, protocols, reference, regressions)
 MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}

@@ -78,16 +78,6 @@ MUTANTS = (
         Edit("middleware/custody/admission.py", "Admission.hello", "now if is_down else now + timeout", "now"),
     ),
     Mutant(
-        "alone_without_failover",
-        "A token suffices although failover is off.",
-        Edit(
-            "middleware/custody/admission.py",
-            "Admission.hello",
-            "may_fail_over(station, frame)",
-            "frame.token is not None",
-        ),
-    ),
-    Mutant(
         "closed_not_down",
         "A station whose connection has closed counts as up until it has been silent for long.",
         Edit("middleware/station/core.py", "StationCore.peer_lost", "", "return"),
@@ -113,7 +103,7 @@ MUTANTS = (
         Edit(
             "middleware/custody/admission.py",
             "Admission._send_wait",
-            "may_fail_over(station, attempt.hello)",
+            "may_fail_over(attempt.hello)",
             "False",
         ),
     ),
@@ -179,7 +169,7 @@ MUTANTS = (
         "Only a station of the same cluster can hold the second copy.",
         Edit(
             "middleware/fifo_broadcast/peer_state.py",
-            "PeerState.copied",
+            "PeerState.second_copy",
             "peer in views",
             "peer in views and peer in self.place.near",
         ),
@@ -369,13 +359,6 @@ MUTANTS = (
         Edit("middleware/custody/failover.py", "Failover.has_flushed", "station.now < self._answer_until", "False"),
     ),
     # Agents without a token.
-    Mutant(
-        "no_replay_list",
-        "Unacknowledged messages are not spooled in a handoff although the log may contain duplicates.",
-        Edit(
-            "middleware/custody/replay.py", "needs_replay", "station.settings.failover or station.duplicates", "False"
-        ),
-    ),
     Mutant(
         "replay_list_unbounded",
         "After a restart, the replay list holds all pending messages instead of a window.",

@@ -366,7 +366,7 @@ MUTANTS = (
         Edit(
             "middleware/lan_update/node.py",
             "LanNode._merge",
-            "merger.answer_requests(peer, session, packet.want)",
+            "merger.answer_requests(session, packet.want)",
             "...\nif packet.described and not packet.stale and freshness.stale:\n"
             "    freshness._end(is_recovering=False)",
         ),

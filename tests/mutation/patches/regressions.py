@@ -51,4 +51,49 @@ MUTANTS = (
             "name",
         ),
     ),
+    Mutant(
+        "lost_numbers_replaced",
+        "The numbers that were found lost for an abandoned attempt are never reported to their sender.",
+        Edit("middleware/state/host_rules.py", "after_loss", "incarnation == update.incarnation", "False"),
+    ),
+    Mutant(
+        "end_told_to_abandoned_attempt",
+        "The end of a lost station's subscriptions is reported only to an attempt that the host has given up.",
+        Edit(
+            "middleware/custody/arrival.py",
+            "Arrival._preparation",
+            "state.epoch < state.all_ended_in <= hello.last_epoch",
+            "False",
+        ),
+    ),
+    Mutant(
+        "erased_stays_online",
+        "A late entry about an old session leaves an erased host online at one station.",
+        Edit("middleware/delivery/presence.py", "Presence.erased", "", "return"),
+    ),
+    Mutant(
+        "own_live_outlasts_successor",
+        "A live message that waits at its own station follows a message that its sender has sent after a failover.",
+        Edit("middleware/live/service.py", "Live.deliver_predecessors", "self._overtake(past.horizon)", "pass"),
+    ),
+    Mutant(
+        "refused_timestamp_ignored",
+        "A retained message that one station refuses and another accepts replaces a later one.",
+        Edit("middleware/custody/uplink.py", "Uplink._write_entry", "station.merge_clock(timestamp)", "pass"),
+    ),
+    Mutant(
+        "old_offline_ends_stand_in",
+        "An outdated offline entry keeps the other stations from publishing the host as offline after a failure.",
+        Edit("middleware/delivery/presence.py", "Presence.placed", "value is None or value.is_offline", "True"),
+    ),
+    Mutant(
+        "join_dropped_uninformed",
+        "The session of a device whose binding is still on its way is deleted without a trace.",
+        Edit(
+            "middleware/custody/expiry.py",
+            "Expiry._cause",
+            "is_informed and self._away_too_long(record)",
+            "self._away_too_long(record)",
+        ),
+    ),
 )

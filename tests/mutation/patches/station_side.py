@@ -84,7 +84,7 @@ MUTANTS = (
     Mutant(
         "order_anew",
         "Unacknowledged entries are reordered by the new station instead of keeping the order in which they were sent.",
-        Edit("middleware/custody/replay.py", "needs_replay", "", "return False"),
+        Edit("middleware/custody/replay.py", "spool_in_flight", "", "return []"),
     ),
     Mutant(
         "hole",
@@ -234,7 +234,7 @@ MUTANTS = (
         Edit(
             "middleware/membership/group.py",
             "Group.learn",
-            "view = replace(view, members=tuple(sorted({*view.members, *reported.members})))",
+            "view = _with_members(view, reported.members)",
             "pass",
         ),
     ),

@@ -7,6 +7,6 @@ CURVE take no part.
 
 In lockstep, both cores get every input, and their frames, saved records, events, receipts and deadlines must be equal.
 test_lockstep.py compares them in the same way with their real timers, on random inputs. The comparison leaves out the
-wording of problems and errors, and three deliberate differences. The Kotlin core declines stations below version 1.7 of
-the host link, checks the type of every saved record, and has no keys for calls from other browser tabs.
+wording of problems and errors, and two deliberate differences. The Kotlin core checks the type of every saved record,
+and has no keys for calls from other browser tabs.
 """

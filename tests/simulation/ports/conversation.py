@@ -91,7 +91,7 @@ class RandomStation:
         self._position, self._pages = dice.choice([-1, -1, -1, -len(self._replay) - 1, -(2**32)]), 0
         last_number = self._stored + dice.choice([0] * 8 + [1, 2])
         return frames.Welcome(
-            version=(1, 3),
+            version=frames.PROTOCOL_VERSION,
             epoch=self._epoch,
             last_number=last_number,
             gap=dice.chance(0.1),
@@ -106,7 +106,7 @@ class RandomStation:
             grant=frames.Grant(self._vector(), self._vector(), self.wall) if dice.chance(self._grants) else None,
             proof=dice.randbytes(2),
             absent_from=dice.choice([0, max(0, last_number - 2)]),
-            lifetimes=True,
+            lifetimes=dice.chance(0.97),
         )
 
     def _item(self, *kinds: Kind) -> frames.Item:

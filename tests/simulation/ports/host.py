@@ -35,7 +35,6 @@ RESTLESS = {
 class PortedHost(LiveHost):
     def __init__(self, port: Port, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.offers_token = True
         self.disk = Disk(Records(), Records.apply, Records, Random(self._rng.random()))
         self._port = port
         self._connections: dict[int, Connection] = {}

@@ -9,10 +9,10 @@ from tests.simulation.ports.processes import FAULTS, started
 KILLS = {
     "undelivered-is-given": ("failover", 1, "order"),
     "acked-unreported": ("failover", 1, "no quiescence"),
-    "no-replay-check": ("few", 3, "twice"),
+    "no-replay-check": ("upgrade", 1, "twice"),
     "no-prev-check": ("few", 15, "order"),
     "no-timeout": ("few", 6, "lost"),
-    "no-gap": ("group", 9, "loss not reported"),
+    "no-gap": ("group", 39, "loss not reported"),
 }
 """The scenario, the seed and the violation. To find a seed again, run this package with `--restless --fault NAME`."""
 

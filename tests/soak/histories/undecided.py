@@ -125,7 +125,7 @@ class _Night:
     def _may_have_earlier_device(self, host: int, gap: Gap) -> bool:
         """Return whether the host existed during the gap, and a device has taken over its name with a JOIN entry.
 
-        With failover, a first device may get such an entry too. Its logs are then the same as those of a second device
+        A first device may get such an entry too. Its logs are then the same as those of a second device
         whose predecessor is only in the gap, and `lacking_rows` requires that host to be undecided.
         """
         existed = any(each.wall <= gap.end + MARGIN for each in self._events(MEMBER, host))

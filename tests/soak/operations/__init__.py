@@ -1,7 +1,7 @@
 """The soak of operations: routine administration of thousands of hosts, while stations fail and catch up.
 
-`--stations-from` runs the stations from another source tree or a recorded release. Against 0.4.0 and 0.5.0 the soak
-must fail, which tests the soak itself.
+`--stations-from` runs the stations from another source tree or the latest release. With faults planted in the stations,
+the soak must fail; tests/integration/soak/test_operations_soak.py tests the soak itself in this way.
 
 The group has the profile `open-signup`, over 3,000 enrolled hosts and steady sign-ups. In each episode, one station
 joins or returns, and catches up over slow links. Meanwhile it gets enrolments, rekeys, erasures and a backup, hosts

@@ -1,4 +1,4 @@
-"""The code that runs the stations, their commands and their APIs: the current one, or another from 0.4.0 on."""
+"""The code that runs the stations, their commands and their APIs: the current one, the latest release, or a tree."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from unittest.mock import patch
 from roamcast.mss_station import cli
 from roamcast.mss_station.testing import GroupError
 from roamcast.mss_station.testing.fork_server import Forked, ForkServer
-from tests.compat.releases import RELEASES
+from tests.compat.releases import LATEST
+from tests.mutation.harness import use_mutants
+from tests.mutation.mutant import Mutant
+from tests.mutation.patches import MUTANTS
 from tests.support.machine_faults import run_with_faults
 from tests.support.release import prefer_to_installed
 
@@ -25,10 +28,15 @@ PRELOADED = ("cli.commands", "cli.run", "cli.hosts", "cli.topics", "cli.config",
 
 
 class Code:
-    """Starts `mss-station` from the package `roamcast` in the directory `root`, or from the installed one."""
+    """Starts `mss-station` from the package `roamcast` in the directory `root`, or from the installed one.
 
-    def __init__(self, root: Path | None = None) -> None:
+    Args:
+        mutants: Faults that every process applies to its own code.
+    """
+
+    def __init__(self, root: Path | None = None, mutants: Sequence[Mutant] = ()) -> None:
         self._root = root
+        self._mutants = mutants
         self.prepare: Callable[[], None] | None = None
         """A function that each new process calls first."""
         self._server = ForkServer(__name__, *(f"roamcast.mss_station.{name}" for name in PRELOADED))
@@ -37,12 +45,11 @@ class Code:
 
     @classmethod
     def of(cls, source: str, scratch: Path) -> Code:
-        """Return the code of a recorded release or a source tree. It needs the empty directory `scratch`."""
-        for release in RELEASES:
-            if release.version == source:
-                return cls(release.unpack("source", scratch))
+        """Return the code of the latest release or a source tree. It needs the empty directory `scratch`."""
+        if source == LATEST.version:
+            return cls(LATEST.unpack("source", scratch))
         if not all(Path(source, folder).is_dir() for folder in FOLDERS):
-            raise GroupError(f"{source} is neither a release that tests/compat has recorded nor a source tree")
+            raise GroupError(f"{source} is neither the release {LATEST} nor a source tree")
         (scratch / "roamcast").mkdir()
         for folder in FOLDERS:
             (scratch / "roamcast" / folder).symlink_to(Path(source, folder).absolute())
@@ -77,11 +84,16 @@ class Code:
     def _fork(self, arguments: Sequence[str], output: IO, errors: IO, environment: Mapping[str, str]) -> Forked:
         with open(os.devnull, "rb") as nothing:
             streams = (nothing.fileno(), output.fileno(), errors.fileno())
-            return Forked(self._server, partial(_main, self._root, self.prepare, list(arguments)), streams, environment)
+            main = partial(_main, self._root, self._mutants, self.prepare, list(arguments))
+            return Forked(self._server, main, streams, environment)
 
 
-def _main(root: Path | None, prepare: Callable[[], None] | None, arguments: list[str]) -> int:
+def _main(
+    root: Path | None, mutants: Sequence[Mutant], prepare: Callable[[], None] | None, arguments: list[str]
+) -> int:
     assert root is None or Path(cli.__file__).is_relative_to(root), f"the code comes from {cli.__file__}"
+    MUTANTS.update({mutant.name: mutant for mutant in mutants})
+    use_mutants(mutant.name for mutant in mutants)
     if prepare is not None:
         prepare()
     return run_with_faults(arguments)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import tempfile
-from dataclasses import replace
 from pathlib import Path
 
 from roamcast.mss_station.testing import GroupError
@@ -15,13 +14,11 @@ from tests.soak.real.command import announce, run_seeds
 
 
 def soak_operations(first: int, count: int | None, seconds: float, keep: bool, source: str | None) -> int:
-    """Run seeds of the soak of operations. `source` is a release or a source tree for the stations."""
+    """Run seeds of the soak of operations. `source` is the latest release or a source tree for the stations."""
     options = "--operations" + (f" --stations-from {shlex.quote(source)}" if source else "")
 
     def play(seed: int, home: Path) -> list[str]:
         scenario = Scenario.of(seed)
-        if source == "0.4.0":
-            scenario = replace(scenario, forgets=False)
         announce(seed, scenario, options)
         return run(scenario, home, code)
 
@@ -29,6 +26,6 @@ def soak_operations(first: int, count: int | None, seconds: float, keep: bool, s
         try:
             code = Code.of(source, Path(scratch)) if source else Code()
         except GroupError as error:
-            print(f"soak: cannot run the stations, which must be of release 0.4.0 or later: {error}")
+            print(f"soak: cannot run the stations: {error}")
             return 2
         return run_seeds(play, first, count, seconds, keep)

@@ -39,7 +39,7 @@ class Group(Cluster):
         self.leaving: set[Station] = set()
         """The stations that were told to retire, and may therefore exit."""
         super().__init__(home, 1, later=later, launch=code.launch)
-        self._tokens = write_tokens(home / "tokens", f"{ADMIN} admin\n")  # an API of 0.4.0 refuses newer scopes
+        self._tokens = write_tokens(home / "tokens", f"{ADMIN} admin\n")
         client = httpx.Client(
             headers={"Authorization": f"Bearer {ADMIN}"},
             timeout=PATIENCE_S,

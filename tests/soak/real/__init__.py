@@ -1,6 +1,6 @@
 """The endurance test, `dev.py soak --real`: three station processes and a fleet of real agents under faults.
 
-It starts three stations with failover on, enrols 10,000 hosts and attaches 1,000 real agents, which send 30 messages
+It starts three stations, enrols 10,000 hosts and attaches 1,000 real agents, which send 30 messages
 per second in total. After a minute of this load, the test measures a baseline. Then it injects one fault at a time into
 stations, disks, links or agents.
 

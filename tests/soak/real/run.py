@@ -16,7 +16,6 @@ from examples.demo.checker import check
 from examples.demo.history import load
 from examples.support.cluster import Cluster
 from examples.support.commands import CommandFailed, launch_script
-from roamcast.mss_station import Admin
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 from roamcast.transport.sockets.file_limit import raise_file_limit
 from tests.soak.real.faults import Faults
@@ -74,7 +73,6 @@ class Endurance:
         self._audit()
 
     def _set_up(self, cluster: Cluster, fleet: Fleet) -> None:
-        Admin(cluster.stations[0].directory).settings.set("failover", "on")
         cluster.start()
         self._show(f"{STATIONS} stations run in {self._home}")
         fleet.enrol()

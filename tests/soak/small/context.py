@@ -47,7 +47,12 @@ class Context:
     @property
     def survives_an_outage(self) -> bool:
         """Whether the manual promises that hosts carry on while any one station is out."""
-        return self.scenario.failover and self.copies == 2 and len(self.group.members) >= 3
+        return self.is_automatic_pair or (self.copies == 2 and len(self.group.members) >= 3)
+
+    @property
+    def is_automatic_pair(self) -> bool:
+        """Whether a station goes on with one copy while its only peer is out."""
+        return self.scenario.copies == "auto" and len(self.group.members) == 2
 
     def exchange_messages(self, unless: Callable[[], bool] = bool) -> None:
         """Require that the present hosts can exchange messages, or that `unless` becomes true."""

@@ -20,8 +20,6 @@ from tests.soak.small.scenario import Scenario
 
 TOPICS = ("news", "weather", "road")
 SETTINGS = {
-    "heartbeat": "1s",
-    "down-after": "3s",
     "presence": "on",
     "presence-grace": "1s",
     "spool-grace": "1s",
@@ -50,7 +48,7 @@ class Group(Cluster):
         self._episodes = len(scenario.episodes)
         self.lost: dict[str, Path] = {}
         """The directories of the lost stations as they were at their end, by id."""
-        settings = {**SETTINGS, "failover": "on" if scenario.failover else "off", "copies": scenario.copies}
+        settings = {**SETTINGS, "copies": scenario.copies}
         super().__init__(
             home, scenario.stations, later=self._episodes, launch=clocks.launch, topics=TOPICS, settings=settings
         )

@@ -32,7 +32,7 @@ def isolate(context: Context) -> None:
     station, silent = context.rng.choice(context.group.members), context.chance()
     context.show(f"cutting {station.id} from its peers{' silently' * silent}")
     context.until_healing.enter_context(partitioned(context.group, station, silent=silent))
-    _wait_out(context)
+    _wait_out(context, is_single=len(context.group.members) > 2)  # the hosts of a parted pair stay where they are
 
 
 def one_link(context: Context) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from examples.demo.checker import check
 from examples.demo.history import History, load
 from examples.demo.losses import Loss
-from examples.demo.verdict import Verdict
+from examples.demo.verdict import Message, Verdict
 from examples.demo.worker_process import WorkerFailed
 from roamcast.mss_station import Error
 from tests.soak.small import changes, outages, side_faults
@@ -80,6 +80,13 @@ def run(scenario: Scenario, home: Path) -> Result:
     return result
 
 
+class LossInPair(Loss):
+    """The survivor cannot know that its peer kept two copies, so it notifies the hosts. Nothing stored may be gone."""
+
+    def exposes(self, message: Message) -> bool:
+        return message.receipt == "unknown" and super().exposes(message)
+
+
 def judge(history: History, losses: Sequence[Loss], view: View) -> tuple[Verdict, list[str]]:
     """Judge what the applications saw, and the stations' retained messages. Return the verdict and the failures."""
     verdict = check(history, NAMES, losses)
@@ -101,6 +108,7 @@ def _play(scenario: Scenario, group: Group, hosts: Hosts, result: Result, show: 
     _recover(group, hosts)
     for number, episode in enumerate(scenario.episodes):
         context = Context(scenario, episode, group, hosts, random.Random(f"{scenario.seed} {number}"), show)
+        was_automatic_pair = context.is_automatic_pair
         hosts.load()
         context.pause(0.2)
         since = now()
@@ -113,7 +121,9 @@ def _play(scenario: Scenario, group: Group, hosts: Hosts, result: Result, show: 
         show("healing")
         context.until_healing.close()
         _recover(group, hosts)
-        if context.discards is not None:
+        if context.discards is False and was_automatic_pair:
+            result.losses.append(LossInPair(since, now(), discards=True))
+        elif context.discards is not None:
             result.losses.append(Loss(since, now(), context.discards))
     show("-- comparing the stations")
     view = converge(group, hosts)

@@ -38,7 +38,6 @@ class Scenario:
 
     seed: int
     stations: int
-    failover: bool
     copies: str
     """The setting: 1, 2 or auto."""
     episodes: tuple[Episode, ...]
@@ -51,8 +50,7 @@ class Scenario:
     def of(cls, seed: int) -> Scenario:
         rng = random.Random(seed)
         size = stations = rng.choice((1, 2, 2, 3, 3, 3, 4))
-        failover = rng.random() < 0.6
-        copies = rng.choice(("1", "auto") if stations == 1 else ("1", "2", "auto"))
+        copies = rng.choice(("1", "auto", "auto") if stations == 1 else ("1", "2", "auto", "auto", "auto"))
         episodes = []
         for _ in range(EPISODES):
             fault = rng.choice([each for each in (*OUTAGES, *CHANGES, *FREQUENT) if _applies(each, size, copies)])
@@ -61,16 +59,14 @@ class Scenario:
             episodes.append(Episode(fault, tuple(sides)))
             size = {"join": size + 1, "retire": size - 1, "disaster": 2}.get(fault, size)
         night = round(rng.uniform(*MIDNIGHT_S), 1) if rng.random() < 0.5 else None
-        return cls(
-            seed=seed, stations=stations, failover=failover, copies=copies, episodes=tuple(episodes), midnight_s=night
-        )
+        return cls(seed=seed, stations=stations, copies=copies, episodes=tuple(episodes), midnight_s=night)
 
     def copies_with(self, stations: int) -> int:
-        """Return the number of copies that the manual promises in a group of this size."""
-        return int(self.copies) if self.copies != "auto" else 2 if stations >= 3 else 1
+        """Return the number of copies that the manual promises in a healthy group of this size."""
+        return int(self.copies) if self.copies != "auto" else min(stations, 2)
 
     def __str__(self) -> str:
-        group = f"stations {self.stations}, failover {'on' if self.failover else 'off'}, copies {self.copies}"
+        group = f"stations {self.stations}, copies {self.copies}"
         midnight = "" if self.midnight_s is None else f"; midnight after {self.midnight_s} s"
         return f"{group}; {', '.join(map(str, self.episodes))}{midnight}"
 

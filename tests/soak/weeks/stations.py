@@ -19,12 +19,12 @@ from roamcast.transport.segment.files import end_of
 from tests.soak.small import clocks
 
 TOPICS = ("news", "road")
-SETTINGS = {"failover": "on", "heartbeat": "1s", "attach-interval": "100ms"}
+SETTINGS = {"attach-interval": "100ms"}
 SKIP_FILE = "skip"
 
 
 class Stations(Cluster):
-    """Three stations with failover, and a spare."""
+    """Three stations and a spare."""
 
     def __init__(self, home: Path) -> None:
         launch = partial(clocks.launch, program=_able_to_skip)

@@ -7,6 +7,7 @@ from collections import defaultdict
 
 from roamcast.analytics.model.days import DAY
 from roamcast.middleware.model.effects import Logged
+from roamcast.middleware.model.host_frames import Uack
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.restatement import Restatement
 from tests.unit.analytics import audit_events
@@ -14,6 +15,7 @@ from tests.unit.analytics.auditing import audit
 from tests.unit.analytics.night_series import found, nights
 from tests.unit.middleware.conftest import WALL
 from tests.unit.middleware.failover.group import Group
+from tests.unit.middleware.failover.operations import lose
 
 
 def daily_segments(logs, midnights):
@@ -75,3 +77,24 @@ class LoggedGroup(Group):
             )
             for night in nights(daily_segments(self.logs, self.midnights), range(len(self.midnights) + 1))
         ]
+
+
+def resent_in_a_split_pair():
+    """Return a pair and a host that had a message from the lost station, which the sender also gave to the other."""
+    net = LoggedGroup(1, 2)
+    a, w = net.attach(a=1, w=1)
+    a.reach = {1}
+    net.lose = lambda source, target, frame: source == 1
+    net.run(12 * SECOND)  # both stations go on with one copy
+    w.misses = (Uack,)
+    w.send("twice in the log", "a")
+    w.misses = ()
+    w.move(2)
+    net.wait_for(lambda: w.receipts.get(1) == "stored")
+    w.send("later", "a")
+    net.wait_for(lambda: "later" in a.got)
+    net.run(2 * SECOND)
+    lose(net, 1)
+    a.move(2)
+    net.run(30 * SECOND)
+    return net, a

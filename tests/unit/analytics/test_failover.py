@@ -396,7 +396,7 @@ def test_simulated_failovers_are_clean(seed: int, tmp_path: Path) -> None:
 def test_simulated_token_sessions_are_clean() -> None:
     resumed = 0
     for seed in range(1, sample_size(full=1, long=3, soak=15) + 1):
-        simulation, rule = simulated.run("failover", seed, old_agents=0.0, hops_count=20, **NO_STATION_FAULTS)
+        simulation, rule = simulated.run("failover", seed, hops_count=20, **NO_STATION_FAULTS)
         assert not rule
         report = audit(simulated.logs(simulation))
         assert report.verdict == CLEAN, (seed, of_severity(report, "violation", "undecided"))

@@ -236,14 +236,16 @@ SMALL = HOPS | {
     "messages": 50,
 }
 STILL = SMALL | {"hops_count": 0}
+HANDOFFS = SMALL | {"claims_ticks_max": 1, "live": 400, "messages": 5, "live_entries": 4, "duration": 3_000_000}
+"""Hosts move among many live messages, and few durable ones settle their order."""
 
 MUTANTS = [
     ("live_floor", "live_early", STILL | {"wired_loss": 0.3}),
     ("live_settle", "live_overtaken", STILL),
     ("live_number", "live_early", STILL | {"radio_loss": 0.1}),
     ("live_front", "live_early", STILL | {"window_entries": 1, "lazy": 1.0}),
-    ("live_state", "live_twice", SMALL | {"claims_ticks_max": 1}),
-    ("live_state", "live_overtaken", SMALL | {"claims_ticks_max": 1}),
+    ("live_state", "live_twice", HANDOFFS),
+    ("live_state", "live_overtaken", HANDOFFS),
 ]
 """The disabled rule, the finding that it causes, and options that make it likely."""
 
@@ -282,7 +284,7 @@ def test_two_that_changed_places_in_a_log_of_the_simulator(monkeypatch: pytest.M
 
 @pytest.mark.long
 def test_the_size_of_parts_does_not_change_the_findings(monkeypatch: pytest.MonkeyPatch) -> None:
-    whole, logs = found_in(38, monkeypatch, "live_settle")
+    whole, logs = found_in(35, monkeypatch, "live_settle")
     stamps = whole.table("handed").column("stamp").to_pylist()
     assert max(stamps) - min(stamps) > 4 * max(whole.table("lives").column("delta").to_pylist()), "several parts"
     assert "live_overtaken" in wrong(whole)

@@ -188,10 +188,12 @@ def test_nothing_at_all() -> None:
 
 def test_a_station_that_stops_uploading_is_missed(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 3, skew=0)
-    segments = [s for s in simulated.stretched(simulation, 3) if s.station != 2 or int(s.header["seq"]) < 3]
+    stretched = simulated.stretched(simulation, 3, evenly=True)  # so that station 2 has entries on the last day
+    segments = [s for s in stretched if s.station != 2 or int(s.header["seq"]) < 3]
     last = nights(segments, tmp_path, 3)[-1]
     assert last.report.verdict == "undecided"
-    assert {row["kind"] for row in last.report.findings.to_pylist() if row["station"] == 2} == {"log_ends_early"}
+    kinds = {row["kind"] for row in last.report.findings.to_pylist() if row["station"] == 2}
+    assert kinds == {"log_ends_early", "origin_log_missing"}  # its peers have logged its entries of that day
 
 
 def test_a_log_that_ends_before_midnight_is_not_whole() -> None:

@@ -119,7 +119,7 @@ def test_a_lost_body_alone_does_not_excuse_an_omission(heir, index, is_notified,
 
 
 def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_may_have_delivered() -> None:
-    net = LoggedGroup(1, 2, 3, copies=1, failover=False)
+    net = LoggedGroup(1, 2, 3, copies=1, tokenless="a w")
     a, w = net.attach(a=1, w=2)
     uploaded = len(net.logs[1])
     for body in ("m1", "m2", "m3"):

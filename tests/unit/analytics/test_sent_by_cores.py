@@ -10,7 +10,7 @@ from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Body
-from tests.unit.analytics.logged_group import LoggedGroup
+from tests.unit.analytics.logged_group import LoggedGroup, resent_in_a_split_pair
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import entries
 from tests.unit.middleware.failover.operations import lose
@@ -250,8 +250,14 @@ def test_one_station_accepts_a_subscription_and_another_refuses_it(night, refuse
     assert a.got == [*first, "direct", "SubscriptionEnded", "later"]
 
 
+def test_a_resent_message_that_a_host_had_from_the_lost_station_is_not_missing() -> None:
+    net, a = resent_in_a_split_pair()
+    assert a.got == ["twice in the log", "later", "Discontinuity"]
+    assert [set(kinds) - {"discontinuity", "station_lost"} for kinds in findings(net)] == [set()]
+
+
 def test_a_direct_message_whose_body_is_lost_is_not_owed() -> None:
-    net = LoggedGroup(1, 2, 3, copies=1, lean_bytes=300)
+    net = LoggedGroup(1, 2, 3, copies=1, bodies_to=())
     w, b = net.attach(w=1, b=1)
     b.suspend()
     net.run(12 * SECOND)

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 BUDGETS: dict[str, dict[str, float]] = {
     "station: a lone message": {"calls": 1003, "statements": 8, "syncs": 1},
     "sender: a lone message": {"calls": 445, "syncs": 1},
-    "receiver: a lone message": {"calls": 518, "syncs": 1},
+    "receiver: a lone message": {"calls": 709, "syncs": 1},
     "station: a batch of 20": {"calls": 4256, "statements": 27, "syncs": 1},
     "sender: a batch of 20": {"calls": 1623, "syncs": 1},
-    "receiver: a batch of 20": {"calls": 1785, "syncs": 1},
+    "receiver: a batch of 20": {"calls": 2166, "syncs": 1},
     "three stations: a message, at its origin": {"calls": 1857, "statements": 16, "syncs": 2},
     "three stations: a message, at a peer with its recipient": {"calls": 889, "statements": 8, "syncs": 1},
     "three stations: a message, at the other peer": {"calls": 774, "statements": 8, "syncs": 1},

@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.driver import Driver
+from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.mss_station import Station
 from roamcast.mss_station.system.clock import Clock
@@ -89,9 +90,8 @@ class SteppedAgent:
     def attach(self, station: SteppedStation) -> None:
         """Step both sides until the session is open and no frame is under way."""
         end = time.monotonic() + PATIENCE_S
-        session = self._driver.core.session
-        pongs = session.pongs
-        while session.pongs == pongs or not self._driver.core.drained:
+        mark = BacklogMark(self._driver.core.session)
+        while not (mark.update() and mark.is_acknowledged):
             assert time.monotonic() < end, self.agent.status
             self.ping()
             station.engine.hosts.socket.poll(1)

@@ -1,4 +1,4 @@
-"""A message and a ping stay within their budgets in a group of three stations with failover."""
+"""A message and a ping stay within their budgets in a group of three stations."""
 
 import time
 from collections import defaultdict
@@ -32,7 +32,7 @@ class Three:
 
     @staticmethod
     def _is_ready(engine):
-        return engine.is_linked and engine.settings.failover and len(engine.core.peer_views) == 2
+        return engine.is_linked and len(engine.core.peer_views) == 2
 
     def _exchange(self, host):
         receipt = host.agent.send("bob", b"first")
@@ -52,7 +52,7 @@ class Three:
 
 @pytest.fixture
 def three(tmp_path, clock, meter):
-    with closing(LocalGroup(3, settings={"failover": "on"}, directory=tmp_path, proxies=False)) as group:
+    with closing(LocalGroup(3, directory=tmp_path, proxies=False)) as group:
         group.enrol("ada", "s1")
         group.enrol("bob", "s2")
         with ExitStack() as stack:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import zlib
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,13 +20,21 @@ from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.parking import Parking
 from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.fragments import Fragment, Reassembly
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
+    DataRun,
+    Grant,
     Hello,
+    LinkOptions,
+    LiveMsg,
     Msg,
+    Pong,
+    TopicRun,
     Welcome,
 )
 from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.runs import expand
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.wire.host import encode_down
@@ -47,35 +56,77 @@ class StationEnd:
         self.socket.curve_secretkey = keys.secret.encode()
         self.socket.linger = 0
         self.socket.rcvhwm = queue
+        self.socket.sndhwm = 0  # a ROUTER drops what exceeds this
         self.port = self.socket.bind_to_random_port("tcp://127.0.0.1")
         self.channel = b""
         self.received: list[Any] = []
+        self._is_skip_due = False
+        self._unread: deque[tuple[bytes, Any]] = deque()
+        self._reassemblies: defaultdict[bytes, Reassembly] = defaultdict(Reassembly)
 
-    def expect(self, kind: type, patience_s: float = PATIENCE_S) -> Any:
-        """Return the next frame of this kind, skipping others."""
+    def expect(self, kind: Any, patience_s: float = PATIENCE_S) -> Any:
+        """Return the next frame of this kind, skipping others. Fragments are joined, and runs are taken apart."""
         end = time.monotonic() + patience_s
-        while time.monotonic() < end:
-            if self.socket.poll(int(1_000 * max(0.0, end - time.monotonic()))):
-                channel, data = self.socket.recv_multipart()
-                frame = decode_up(data)
-                self.received.append(frame)
-                if isinstance(frame, kind):
-                    self.channel = channel
-                    return frame
-        raise AssertionError(f"no {kind.__name__} within {patience_s} s")
+        while self._unread or time.monotonic() < end:
+            if not self._unread:
+                self._read(end)
+                continue
+            channel, frame = self._unread.popleft()
+            self.received.append(frame)
+            if isinstance(frame, kind):
+                self.channel = channel
+                return frame
+        raise AssertionError(f"no {getattr(kind, '__name__', kind)} within {patience_s} s")
+
+    def _read(self, end: float) -> None:
+        if not self.socket.poll(int(1_000 * max(0.0, end - time.monotonic()))):
+            return
+        channel, data = self.socket.recv_multipart()
+        frame = decode_up(data)
+        if isinstance(frame, Fragment):
+            if (whole := self._reassemblies[channel].add(frame)) is None:
+                return
+            frame = decode_up(whole)
+        self._unread += [
+            (channel, one) for one in (expand(frame) if isinstance(frame, DataRun | TopicRun) else [frame])
+        ]
 
     def send(self, *frames: Any) -> None:
         for frame in frames:
+            if self._is_skip_due and isinstance(frame, Msg | Pong | LiveMsg):
+                self._is_skip_due = False
+                self.send(Msg(-1, 0, ()))
             self.socket.send_multipart([self.channel, encode_down(frame)])
 
     def listed(self, name: str, slot: int) -> tuple[str, int, str, bytes]:
         """Return this station's entry for a list of stations."""
         return name, slot, f"tcp://127.0.0.1:{self.port}", self.key.encode()
 
-    def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, **more: Any) -> Hello:
+    def welcome(self, at: int | None = None, last_number: int = 0, gap: bool = False, **more: Any) -> Hello:
         hello: Hello = self.expect(Hello)
-        self.send(Welcome(PROTOCOL_VERSION, hello.epoch, last_number, gap, at, 256 << 10, 512, **more))
+        self.accept(hello, at, last_number, gap, **more)
         return hello
+
+    def accept(
+        self,
+        hello: Hello,
+        at: int | None = None,
+        last_number: int = 0,
+        gap: bool = False,
+        window_bytes: int = 1 << 20,
+        **more: Any,
+    ) -> None:
+        """Open a session. Unless `at` is given, the stream skips to position 0 before the first frame with a position.
+
+        The grant continues the token that the host has presented. Pass `grant=None` to withhold it.
+        """
+        token = hello.token
+        usual = {"grant": Grant(token.given, token.past, 0) if token else Grant((0,), (0,), 0), "lifetimes": True}
+        fields = {"message_bytes_max": 256 << 10, "window_entries": 512} | usual | more
+        start = at if at is not None else -1 if fields["grant"] else 0
+        welcome = Welcome(PROTOCOL_VERSION, hello.epoch, last_number, gap, start, **fields)
+        self.send(LinkOptions(window_bytes, True, True), welcome)
+        self._is_skip_due = at is None and start == -1
 
     def deliver(self, prev: int, *bodies: bytes) -> None:
         """Send messages from bob at the positions after `prev`. Each has its position as its number."""
@@ -187,6 +238,8 @@ def loaded(make_agent, station):
         station.welcome()
         station.deliver(0, *(b"%d" % n for n in range(1, 7)))
         assert agent.wait_for(lambda: agent.status["in_hand"] == 6, 10)
+        # The saved cursor would otherwise be -1 or 0, depending on which frames the agent has read together.
+        agent._driver.tick(lambda core: core.session.send_ack())
         return agent
 
     return make

@@ -7,8 +7,8 @@ import zlib
 
 import cbor2
 
-from roamcast.mh_agent.state.file import encode
 from roamcast.mh_agent.state.log import StateLog
+from roamcast.transport.wire.cbor import encode
 
 
 class Store:

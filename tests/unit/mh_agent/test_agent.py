@@ -17,11 +17,11 @@ from roamcast.middleware.model.host_frames import (
     Ask,
     Data,
     Detach,
-    Fates,
     Hello,
     Leave,
     Left,
     Move,
+    Msg,
     Ping,
     Pong,
     Refused,
@@ -40,7 +40,7 @@ def test_messages_come_in_order_and_taking_acknowledges_the_one_before(make_agen
         ("bob", b"1", False, False, (2, 1)),
         ("bob", b"2", False, False, (2, 2)),
     ]
-    assert station.expect(Ack).cursor == 0
+    assert station.expect(Ack).cursor == -1
     assert station.expect(Ack).cursor == 1
 
 
@@ -118,7 +118,7 @@ def test_close_sends_the_acknowledgements_and_detaches(make_agent, station):
     agent.receive(10).ack()
     agent.close()
     station.expect(Detach)
-    assert any(frame == Ack(1, 1) for frame in station.received)
+    assert any(frame == Ack(1, 1, (0, 0, 1)) for frame in station.received)
     with pytest.raises(AgentClosed):
         agent.broadcast(b"x")
     agent.close()
@@ -191,20 +191,19 @@ def test_drain_delivers_everything_and_detaches(make_agent, station):
     drainer = threading.Thread(target=drain)
     drainer.start()
     station.welcome()
-    # Answer the first PING while the handler is busy, so that its PONG cannot count as one of the final two.
     station.expect(Ping)
     station.deliver(0, b"1")
     assert handling.wait(10)
-    station.send(Pong(1))
+    station.send(Pong(1, end=2))
     station.deliver(1, b"2")
     assert agent.wait_for(lambda: agent.status["in_hand"] == 1, 10)
     proceed.set()
     cursors = []
     while isinstance(frame := station.expect(Ping | Detach), Ping):
         cursors.append(frame.cursor)
-        station.send(Pong(2))
+        station.send(Pong(2, end=2))
     drainer.join()
-    assert cursors[:2] == [2, 2]
+    assert cursors[-1] == 2
     assert events.complete
     assert bodies == [b"1", b"2"]
     assert agent.status["state"] == "off"
@@ -257,14 +256,15 @@ def test_move_of_the_station_attaches_at_another_one_at_once(make_agent, station
 
 def test_message_that_went_with_a_lost_station_is_reported_by_its_receipt(make_agent, station):
     agent = make_agent()
-    station.welcome()
+    station.welcome(grant=None)
     receipt = agent.broadcast(b"x")
     station.expect(Data)
     station.send(Uack(1, 1, 1, 1))
     assert receipt.wait(10) == "stored"
     station.send(Ask(1))
     assert station.expect(Seen) == Seen(1, (), 1, 1, (1,))
-    station.send(Fates(1, (1,)))
+    agent.network_changed()
+    station.welcome(last_number=1, absent=(1,))
     assert agent.wait_for(lambda: receipt.state == "lost", 10)
 
 
@@ -298,14 +298,15 @@ def test_an_unreachable_station_is_named_in_the_status(make_agent, station):
 def test_a_bad_frame_is_logged_once_and_stays_in_the_status(make_agent, station, caplog):
     agent = make_agent()
     for _ in range(2):
-        station.welcome()
+        station.welcome(at=-1)
         station.socket.send_multipart([station.channel, b"\xff"])
-    assert station.welcome().epoch == 3
+    assert station.welcome(at=-1).epoch == 3
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10)
     assert agent.status["problem"].startswith("bad frame: ")
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert len(warnings) == 1 and agent.status["problem"] in warnings[0]
     assert ": bad-frame station=" in warnings[0] and "{" not in warnings[0]
+    station.send(Msg(-1, 0, ()))
     station.deliver(0, b"1")
     assert agent.receive(10).body == b"1"
     assert agent.status["problem"] is None

@@ -131,7 +131,7 @@ async def test_a_task_does_not_acknowledge_what_an_earlier_task_left(loaded, sav
 async def test_overlapping_receives_do_not_acknowledge_each_other(loaded, saved_state):
     async with loaded() as agent:
         events = await asyncio.gather(agent.receive(), agent.receive())
-        assert ([event.body for event in events], saved_state().cursor) == ([b"1", b"2"], 0)
+        assert [event.body for event in events] == [b"1", b"2"] and saved_state().cursor < 1
     assert saved_state().cursor == 2
 
 
@@ -168,14 +168,14 @@ async def test_close_during_an_exception_does_not_acknowledge(loaded, saved_stat
                     raise ValueError
             finally:
                 await asyncio.shield(agent.close())
-    assert saved_state().cursor == 0
+    assert saved_state().cursor < 1
 
 
 @in_loop
 async def test_drain(loaded, station, saved_state):
     def answer():
         while isinstance(station.expect(Ping | Detach), Ping):
-            station.send(Pong(3))
+            station.send(Pong(3, end=3))
 
     async with loaded() as agent:
         answering = asyncio.create_task(asyncio.to_thread(answer))

@@ -22,37 +22,19 @@ from roamcast.mh_agent import (
 )
 from roamcast.mh_agent.cli import _as_json, parser
 from roamcast.middleware.model import payloads
-from roamcast.middleware.model.fragments import Fragment, Reassembly
 from roamcast.middleware.model.host_frames import (
-    PROTOCOL_VERSION,
     Data,
     Hello,
-    LinkOptions,
     LiveData,
     LiveMsg,
     TopicData,
     Uack,
-    Welcome,
 )
 from roamcast.middleware.model.rows import Kind
-from roamcast.transport.wire.host import UP
 from roamcast.transport.wire.properties import decode_properties, encode_properties
 
 HEADERS = {"type": "job", "\u96ea": "\n"}
 IMITATION = payloads.join(encode_properties(HEADERS, None), b"body")
-
-
-def welcome(station):
-    epoch = station.expect(Hello).epoch
-    station.send(LinkOptions(1 << 20, properties=True), Welcome(PROTOCOL_VERSION, epoch, 0, False, 0, 256 << 10, 512))
-
-
-def next_data(station):
-    reassembly = Reassembly()
-    while isinstance(frame := station.expect(Data | Fragment), Fragment):
-        if (whole := reassembly.add(frame)) is not None:
-            return UP.decode(whole)
-    return frame
 
 
 def content(frame):
@@ -70,7 +52,7 @@ def test_headers_and_imitations_survive_the_outbox_on_disk(make_agent, station):
         agent.reply(["bob", 7, 3], b"")
         agent.broadcast(b"sun", "weather", retain=True, headers=HEADERS)
     make_agent()
-    welcome(station)
+    station.welcome()
     assert [content(station.expect(kind)) for kind in [Data] * 5 + [TopicData]] == [
         ("h\u00e9".encode(), HEADERS, None),
         (IMITATION, {}, None),
@@ -84,7 +66,7 @@ def test_headers_and_imitations_survive_the_outbox_on_disk(make_agent, station):
 def test_the_async_agent_sends_headers_and_replies(credential, station):
     async def run():
         async with AsyncAgent(credential) as agent:
-            welcome(station)
+            station.welcome()
             station.deliver(0, IMITATION, payloads.join(b"", IMITATION))
             request, plain = await agent.receive(10), await agent.receive(10)
             assert (request.text, request.headers, plain.body, plain.headers) == ("body", HEADERS, IMITATION, {})
@@ -102,7 +84,7 @@ def test_the_async_agent_sends_headers_and_replies(credential, station):
 
 def test_a_live_message_has_headers_and_cannot_be_answered(make_agent, station):
     agent = make_agent()
-    welcome(station)
+    station.welcome()
     station.send(LiveMsg(0, (5, 2), "bob", 7, Kind.MAIL, "", 600_000_000, 1, IMITATION))
     live = agent.receive(10)
     assert (live.text, live.headers, live.redelivered) == ("body", HEADERS, False)
@@ -110,19 +92,17 @@ def test_a_live_message_has_headers_and_cannot_be_answered(make_agent, station):
         agent.reply(live, b"")
 
 
-def test_an_older_station_gets_no_message_with_headers(make_agent, station):
+def test_an_old_station_gets_no_message_and_the_agent_says_why(make_agent, station, caplog):
     agent = make_agent()
-    epoch = station.welcome().epoch
-    receipts = [agent.broadcast(b"secret", "weather", headers=HEADERS), agent.send("bob", IMITATION)]
-    assert [(data.to, *content(data)) for data in (station.expect(Data), station.expect(Data))] == [
-        ("(no headers)", b"", {}, None),
-        ("bob", IMITATION, {}, None),
-    ]
-    station.send(Uack(epoch, 2, 1, 2))
-    assert [receipt.wait(10) for receipt in receipts] == ["refused", "stored"]
-    assert "does not support headers" in receipts[0].reason
-    live = agent.send("bob", b"", deadline=5, headers=HEADERS)
-    assert (live.state, live.reason) == ("dropped", "no-headers")
+    receipt = agent.send("bob", b"secret", headers=HEADERS)
+    station.welcome(lifetimes=False, grant=None)
+    assert agent.wait_for(lambda: "station north is too old" in (agent.status["problem"] or ""), 10)
+    assert "upgrade the group's stations" in caplog.text and receipt.state == "pending"
+    hello = station.welcome()
+    assert all(isinstance(frame, Hello) for frame in station.received)
+    assert content(station.expect(Data)) == (b"secret", HEADERS, None)
+    station.send(Uack(hello.epoch, 1, 1, 1))
+    assert receipt.wait(10) == "stored"
 
 
 @pytest.mark.parametrize(
@@ -149,11 +129,11 @@ def test_invalid_headers_send_nothing(make_agent, headers, error, text):
 
 def test_the_limits_are_reached_and_headers_count_towards_the_size(make_agent, station):
     agent = make_agent(state=None)
-    welcome(station)
+    station.welcome()
     most = {f"{number:0128}": "" for number in range(64)}
     for headers in (most, {"a": "x" * 8_191}, {"kind": enum.StrEnum("Kind", ["job"]).job}):
         agent.send("bob", b"", headers=headers)
-        assert content(next_data(station))[1] == headers
+        assert content(station.expect(Data))[1] == headers
     agent.send("bob", bytes(256 << 10), headers={})
     with pytest.raises(MessageTooLarge, match="with its headers"):
         agent.send("bob", bytes(256 << 10), headers=HEADERS)
@@ -188,28 +168,12 @@ def test_the_fields_of_the_first_release_keep_their_places(event, released):
 
 def test_a_body_that_starts_with_the_marker_may_have_the_full_size(make_agent, station):
     agent = make_agent(state=None)
-    welcome(station)
+    station.welcome()
     body = payloads.MARKER.ljust(256 << 10)
     agent.send_many("bob", [body, b""])
-    assert content(next_data(station)) == (body, {}, None)
+    assert content(station.expect(Data)) == (body, {}, None)
     with pytest.raises(MessageTooLarge, match="is 262145 bytes;"):
         agent.send("bob", body + b"!")
-
-
-@pytest.mark.parametrize("runs", [1, 2])
-def test_a_closed_state_keeps_no_headers_of_stored_messages(make_agent, station, credential, runs):
-    """Release 0.1.0 could not open it."""
-    agent = make_agent()
-    receipt = agent.send("bob", b"", headers={"token": "s3cret"})
-    if runs == 2:
-        station.expect(Hello)
-        agent.close(0)
-        agent = make_agent()
-    welcome(station)
-    station.send(Uack(station.expect(Data).epoch, receipt.number, 1, 1))
-    assert agent.flush(10)
-    agent.close(0)
-    assert b"s3cret" not in credential.with_suffix(".state").read_bytes()
 
 
 def test_the_command_takes_headers_and_prints_events_as_json(capsys):

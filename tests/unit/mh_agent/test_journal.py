@@ -126,7 +126,8 @@ def test_renumbered_messages_are_recorded_again(make_agent, station, journal):
     assert station.welcome().incarnation != hello.incarnation
     assert station.expect(Data).number == 1
     agent.close(0)
-    assert recorded(journal) == [(LOST,), (SENT, 1, 1, 0, ""), (SENT, 2, 1, 0, "bob"), (LOST,), (SENT, 1, 0, 0, "bob")]
+    before = [(LOST,), (SENT, 1, 1, -1, ""), (SENT, 2, 1, -1, "bob")]
+    assert recorded(journal) == [*before, (LOST,), (SENT, 1, 0, 0, "bob")]
 
 
 def test_the_journal_is_written_while_the_agent_runs(make_agent, station, journal):
@@ -250,7 +251,7 @@ def test_command_listen_keeps_one(credential, station, journal, tmp_path):
     station.welcome()
     station.deliver(0, b"1", b"2")
     assert [listener.stdout.readline() for _ in range(2)] == ["bob\t1\n", "bob\t2\n"]
-    assert station.expect(Ack).cursor == 0
+    assert station.expect(Ack).cursor == -1
     listener.terminate()
     assert listener.wait(10) == 0
     assert recorded(journal) == [(LOST,), delivery_at(1), delivery_at(2)]

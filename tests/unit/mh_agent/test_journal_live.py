@@ -17,7 +17,7 @@ from roamcast.middleware.mobile_host.effects import Connect
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.delivery_log import GIVEN, HEARD, SENT
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, LiveMsg, Msg, Welcome
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Grant, LiveMsg, Msg, Welcome
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.transport.segment.reader import read_segment
 
@@ -40,7 +40,10 @@ class Rig:
         )
         effects = self.tick(AgentCore.start)
         assert any(isinstance(each, Connect) for each in effects)
-        self.receive(Welcome(PROTOCOL_VERSION, 1, 0, False, 0, 1 << 18, 512))
+        self.receive(
+            Welcome(PROTOCOL_VERSION, 1, 0, False, -1, 1 << 18, 512, grant=Grant((0,), (0,), 0), lifetimes=True),
+            Msg(-1, 0, ()),
+        )
 
     def tick(self, *calls: Any, after: int = 0) -> list[Any]:
         self.now += after

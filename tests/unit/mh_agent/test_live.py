@@ -17,6 +17,7 @@ import pytest
 from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, BadAddressee, Live, clock
 from roamcast.mh_agent.cli import main
 from roamcast.mh_agent.network import uplink_queue
+from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import Data, Hello, LiveData, LiveMsg, LiveRefused, Ping, Refused
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
@@ -211,7 +212,8 @@ def test_a_congested_link(attached: Agent, station: Any) -> None:
         receipts.append(attached.broadcast(b"between", deadline=1))
     assert attached.wait_for(lambda: not attached._driver._pending, 10)
     waiting = [decode_up(data) for data in attached._driver._link.queue.frames.copy()]
-    assert sum(not isinstance(frame, Ping) for frame in waiting) <= durable  # a flood of over a second starts a probe
+    assert sum(isinstance(frame, Fragment) and frame.offset == 0 for frame in waiting) <= durable
+    assert all(isinstance(frame, Fragment | Ping) for frame in waiting)  # a flood of over a second starts a probe
     bodies = [station.expect(Data, FLOOD_S).body for _ in range(durable)]
     assert bodies == [b"%d" % i + BODY for i in range(durable)]
     attached.broadcast(b"last")

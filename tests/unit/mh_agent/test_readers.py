@@ -17,10 +17,12 @@ import pytest
 
 from roamcast.mh_agent import Agent
 from roamcast.mh_agent.delivery import acknowledgements
-from roamcast.mh_agent.state.file import StateFile, encode
+from roamcast.mh_agent.state.file import StateFile
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host import parking
 from roamcast.middleware.mobile_host.state import Parked
+from roamcast.middleware.model.rows import entry
+from roamcast.transport.wire.cbor import encode
 
 pytestmark = pytest.mark.full
 
@@ -126,7 +128,7 @@ def test_a_reader_that_holds_back_others_is_reported(make_agent, station, creden
         assert agent.status["problem"] is None
         agent.receive(10).ack()
         assert "call ack()" in agent.status["problem"]
-        assert saved_state().cursor == 0
+        assert saved_state().cursor < 1
     assert saved_state().cursor == 2
     assert agent.status["problem"] is None
     assert caplog.text.count("holds back") == 1
@@ -266,7 +268,7 @@ print(agent.receive(10).body)
         station.welcome()
         station.deliver(0, b"1")
         assert process.communicate(timeout=20)[0] == b"b'1'\n"
-    assert saved_state().cursor == position
+    assert entry(saved_state().token.acked, 2) == position
 
 
 def test_drain_reports_a_timeout(make_agent, station, caplog):

@@ -6,20 +6,18 @@ import threading
 
 import pytest
 
-from roamcast.mh_agent import Discontinuity, StateLost, clock
+from roamcast.mh_agent import AgentSettings, Discontinuity, StateLost, clock
 from roamcast.mh_agent.state.file import MAGIC
 from roamcast.middleware.model.host_frames import (
     JOINED_AT,
-    PROTOCOL_VERSION,
     Grant,
     Hello,
-    LinkOptions,
     Msg,
     Ping,
     Pong,
-    Welcome,
 )
 from roamcast.middleware.model.rows import Item, Kind
+from roamcast.middleware.model.settings import SECOND
 from tests.support.waiting import until
 from tests.unit.mh_agent.stores import RepairableStore
 from tests.unit.mh_agent.sync_faults import failing_sync
@@ -99,9 +97,9 @@ def test_after_a_loss_of_power_all_is_in_doubt_until_the_agent_has_caught_up(mak
     events = [agent.receive(10), agent.receive(10)]
     assert [event.redelivered for event in events] == [True, True]
     events[1].ack()
-    station.send(Pong(2))
+    station.send(Pong(2, end=2))
     station.expect(Ping)
-    station.send(Pong(2))
+    station.send(Pong(2, end=2))
     station.deliver(2, b"3")
     assert flags(agent, 1) == [False]
 
@@ -119,7 +117,7 @@ def test_a_reboot_raises_doubt_only_if_the_agent_was_attached(
     crash(agent)
     monkeypatch.setattr(clock, "boot_id", lambda: "second")
     agent = make_agent()
-    station.welcome()
+    station.welcome(grant=Grant((0,), (0, 0, 2), 0))
     station.deliver(0, b"1", b"2")
     assert flags(agent, 2) == [True, expected]
 
@@ -140,22 +138,28 @@ def test_another_station_may_know_a_message_under_another_id(make_agent, station
     assert flags(agent, 2) == [True, False]
 
 
-@pytest.mark.parametrize(("window_bytes", "expected"), [(1 << 20, False), (500, True)], ids=["sent", "window full"])
-def test_the_backlog_of_a_lost_state_is_redelivered(make_agent, station, window_bytes, expected):
+def test_the_backlog_of_a_lost_state_is_redelivered(make_agent, station):
     agent = make_agent()
-    epoch = station.expect(Hello).epoch
-    station.send(LinkOptions(window_bytes), Welcome(PROTOCOL_VERSION, epoch, 0, False, JOINED_AT, 999, 512))
+    station.welcome(at=JOINED_AT, grant=Grant((0,), (0, 0, 1), 0))
+    station.send(Msg(JOINED_AT, 0, ()))
+    station.deliver(0, b"1", b"2")
+    assert isinstance(agent.receive(10), StateLost)
+    assert flags(agent, 2) == [True, False]
+
+
+def test_without_a_token_a_second_ping_finds_an_end_that_the_stream_does_not_reach(make_agent, station):
+    agent = make_agent(settings=AgentSettings(ping_active=600 * SECOND))
+    station.welcome(at=JOINED_AT, grant=None)
     station.expect(Ping)
     station.send(Msg(JOINED_AT, 0, ()))
-    station.deliver(0, bytes(500))
-    station.send(Pong(1))
-    if not expected:
-        station.expect(Ping)
-    station.send(Pong(1))
+    station.deliver(0, b"1")
+    station.send(Pong(1, end=5))  # the entries after position 1 turn out to be for other hosts
+    station.expect(Ping)
+    station.send(Pong(1, end=1))
     station.deliver(1, b"2")
     until(lambda: agent.status["in_hand"] == 2, "both have arrived")
     assert isinstance(agent.receive(10), StateLost)
-    assert flags(agent, 2) == [True, expected]
+    assert flags(agent, 2) == [True, False]
 
 
 def test_the_end_of_all_subscriptions_is_marked_when_another_session_repeats_it(make_agent, station):
@@ -212,7 +216,7 @@ def test_no_event_is_given_before_its_mark_is_saved(make_agent, station, saved_s
 
 def test_the_doubt_lasts_until_the_position_that_the_station_names(make_agent, station):
     agent = make_agent()
-    station.welcome(at=JOINED_AT)
+    station.welcome(at=JOINED_AT, grant=None)
     for _ in range(2):  # the station pauses, for example to fetch a body
         station.expect(Ping)
         station.send(Pong(JOINED_AT, end=1))

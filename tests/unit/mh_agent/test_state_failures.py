@@ -9,7 +9,7 @@ import resource
 import pytest
 
 from roamcast.mh_agent import Agent, StateError, StateWriteError
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ack, Data, Hello, Welcome
+from roamcast.middleware.model.host_frames import Ack, Data, Hello
 from tests.unit.mh_agent.sync_faults import failing_sync
 
 pytestmark = pytest.mark.usefixtures("quick_repair")
@@ -47,7 +47,7 @@ def test_a_failure_in_the_background_pauses_the_agent(make_agent, station, fault
     agent = make_agent()
     hello = station.expect(Hello)
     with fault():
-        station.send(Welcome(PROTOCOL_VERSION, hello.epoch, 0, False, 0, 256 << 10, 512))
+        station.accept(hello)
         assert agent.wait_for(lambda: "cannot be written" in (agent.status["problem"] or ""), 10)
         assert agent.receive(0.1) is None
         with pytest.raises(StateWriteError):

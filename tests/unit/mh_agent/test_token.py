@@ -8,13 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 import cbor2
 import pytest
 
-from roamcast.mh_agent import AgentClosed, StateWriteError
-from roamcast.mh_agent.state.file import encode
+from roamcast.mh_agent import AgentClosed, AgentSettings, StateWriteError
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued, Token, Welcomed
-from roamcast.middleware.model.host_frames import VERSION_1_7, Data, Hello, Msg, Reset, TopicData
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Data, Hello, Msg, NoSession, Reset, TopicData
 from roamcast.middleware.model.rows import Item, Kind
-from tests.unit.mh_agent.stores import RepairableStore, Store
+from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.wire.cbor import encode
+from tests.unit.mh_agent.stores import GatedStore, RepairableStore, Store
 from tests.unit.mh_agent.token_sessions import NOON, START, deliver, grant
 
 pytestmark = pytest.mark.usefixtures("quick_repair")
@@ -23,7 +24,7 @@ pytestmark = pytest.mark.usefixtures("quick_repair")
 def test_the_agent_offers_the_token_and_returns_it_after_a_restart(make_agent, station):
     agent = make_agent()
     hello = grant(station)
-    assert (hello.version, hello.token) == (VERSION_1_7, None)
+    assert (hello.version, hello.token) == (PROTOCOL_VERSION, None)
     deliver(station, b"read", b"unread")
     agent.receive(10).ack()
     agent.close()
@@ -40,6 +41,30 @@ def test_the_token_is_synced_before_a_message_is_delivered(make_agent, station, 
     deliver(station, b"x")
     assert agent.receive(10).body == b"x"
     assert store.image().token == Token(START, (0, 4, 1))
+
+
+def test_a_station_that_is_alone_costs_no_sync_for_a_delivery_until_its_session_ends(make_agent, station):
+    store = GatedStore()
+    agent = make_agent(state=store, acknowledge="manual", settings=AgentSettings(ping_active=600 * SECOND))
+
+    def syncs_for_delivery(n):
+        before = store.gate.crossings
+        station.deliver(n - 1, b"x")
+        assert agent.receive(10).id == (2, n)
+        return store.gate.crossings - before
+
+    station.welcome(is_alone=True)
+    syncs_for_delivery(1)  # the session's first marks for `redelivered` are synced
+    assert [syncs_for_delivery(n) for n in (2, 3)] == [0, 0]
+    assert store.image().token.past == (0, 0, 1)
+
+    station.send(NoSession())  # another station joins
+    hello = station.expect(Hello)
+    assert store.image().token.past == hello.token.past == (0, 0, 3)
+    station.accept(hello, at=-1)
+    station.send(Msg(-1, 3, ()))
+    syncs_for_delivery(4)
+    assert [syncs_for_delivery(n) for n in (5, 6)] == [1, 1]
 
 
 def test_a_message_is_withheld_until_its_token_can_be_saved(make_agent, station):

@@ -6,6 +6,7 @@ import asyncio
 import subprocess
 import sys
 import threading
+from dataclasses import replace
 
 import pytest
 
@@ -34,7 +35,7 @@ def test_a_topic_from_the_call_to_its_last_event(make_agent, station):
     receipt = agent.subscribe("weather")
     agent.unsubscribe("weather")
     hello = station.welcome()
-    assert station.expect(TopicData) == TopicData(1, 1, 0, Kind.SUB, "weather", b"")
+    assert station.expect(TopicData) == TopicData(1, 1, -1, Kind.SUB, "weather", b"")
     news = on(8, Kind.TOPIC, "weather", b"rain", hlc=80)
     station.send(
         Msg(
@@ -240,7 +241,7 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
     station.welcome()
     meaning = "this host has a new state, and messages may be missing"
     assert listener.stderr.readline() == f"mh-agent: {StateLost.__name__}: {meaning}\n"
-    assert station.expect(TopicData) == TopicData(2, 1, 0, Kind.SUB, "t", b"")
+    assert station.expect(TopicData) == TopicData(2, 1, -1, Kind.SUB, "t", b"")
     listener.terminate()
     listener.communicate()
     assert listener.returncode == 0
@@ -250,8 +251,8 @@ def test_the_command_resubscribes_after_state_lost(credential, station):
 @pytest.mark.parametrize(
     ("options", "frame"),
     [
-        (["--topic", "t"], TopicData(1, 1, 0, Kind.TOPIC, "t", b"hello")),
-        (["--topic", "t", "--retain"], TopicData(1, 1, 0, Kind.RETAINED, "t", b"hello")),
+        (["--topic", "t"], TopicData(1, 1, -1, Kind.TOPIC, "t", b"hello")),
+        (["--topic", "t", "--retain"], TopicData(1, 1, -1, Kind.RETAINED, "t", b"hello")),
     ],
 )
 @pytest.mark.parametrize("refused", [False, True])
@@ -262,7 +263,7 @@ def test_command_send_on_a_topic(credential, station, capsys, await_refusal, opt
     sender = threading.Thread(target=lambda: codes.append(main(["send", str(credential), *options, "hello"])))
     sender.start()
     hello = station.welcome()
-    assert station.expect(TopicData) == frame
+    assert replace(station.expect(TopicData), timestamp=0) == frame
     station.send(Uack(1, 1, 1, 1))
     if refused:
         station.send(Msg(0, 1, ((1, own(hello, 1, 1, Kind.REFUSED, "", b"no such topic: 't'")),)))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,9 +12,9 @@ import pytest
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry
 from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
-from roamcast.middleware.model.rows import entry
+from roamcast.middleware.model.rows import Kind, Row, entry
 from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.middleware.model.station_frames import PeerFrame
+from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.writes import DurableState, RecordImage
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.items import decode_item, encode_item
@@ -25,16 +26,34 @@ from tests.mutation.harness import use_mutants
 from tests.unit.middleware.fake_host import Host
 
 WALL = 1_800_000_000 * SECOND
+STRIPPED_BYTES = 300
+"""The size from which `Net.bodies_to` applies to a direct message."""
 
 Flight = tuple[int, int, PeerFrame]  # sender, receiver, frame
 
 
 class Net:
-    """Stations and their disks. Frames between stations arrive in order, unless `lose` or `hold` selects them."""
+    """Stations and their disks. Frames between stations arrive in order, unless `lose` or `hold` selects them.
 
-    def __init__(self, *slots: int, mutants: Sequence[str] = (), linked: bool = True, **settings: int) -> None:
+    The stations run with the default settings, and grant resume tokens. A store can also hold hosts without a token and
+    header-only entries, which no station produces. `tokenless` and `bodies_to` bring the stations into those states.
+    """
+
+    def __init__(
+        self,
+        *slots: int,
+        mutants: Sequence[str] = (),
+        linked: bool = True,
+        tokenless: str = "",
+        bodies_to: Collection[int] | None = None,
+        **settings: int,
+    ) -> None:
         self.slots = slots or (1, 2)
         self.settings = Settings(**settings)
+        self.tokenless = set(tokenless.split())
+        """The names of the hosts from which the stations withhold the grant of a resume token."""
+        self.bodies_to = bodies_to
+        """The peers that get the body with the first transmission of a large direct message; None for all."""
         use_mutants(mutants)
         self.now = 1_000 * SECOND
         self.skews = dict.fromkeys(self.slots, 0)
@@ -72,10 +91,17 @@ class Net:
             encode_item=encode_item,
         )
         self.cores[slot].set_secret(b"%d" % slot)
+        self._withhold_tokens(self.cores[slot])
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]
         if linked:
             calls.append(StationCore.set_linked)
         self.tick(slot, *calls)
+
+    def _withhold_tokens(self, core: StationCore) -> None:
+        may_grant = core.sessions.may_grant_token
+        core.sessions.may_grant_token = lambda record: (
+            core.station.name_of(record.host_id.number) not in self.tokenless and may_grant(record)
+        )
 
     def crash(self, slot: int) -> None:
         """End a station's process and its connections."""
@@ -179,9 +205,19 @@ class Net:
             case fx.Broadcast(frame, to):
                 for target in self.slots if to is None else to:
                     if target != slot:
-                        self._post(slot, target, frame)
+                        self._post(slot, target, self._as_received(frame, target))
             case fx.Reject() | fx.Notice():
                 self.faults.append(effect)
+
+    def _as_received(self, frame: PeerFrame, target: int) -> PeerFrame:
+        """Return a broadcast frame without the bodies that `bodies_to` withholds from the target."""
+
+        def stripped(row: Row) -> Row:
+            return replace(row, item=None, lean=True) if row.kind is Kind.MAIL and row.size >= STRIPPED_BYTES else row
+
+        if self.bodies_to is None or target in self.bodies_to or not isinstance(frame, DataBatch):
+            return frame
+        return replace(frame, rows=tuple(map(stripped, frame.rows)))
 
     def _load(self, station: int, slot: int, n: int) -> bytes:
         disk = self.disks[station]
@@ -242,6 +278,13 @@ class Net:
             self.deliver()
         self.now = end
 
+    def wait_for_one_copy(self, slot: int) -> None:
+        """Advance the time until this station of a pair has given up its peer."""
+        end = self.now + 30 * SECOND
+        while not self.cores[slot].has_one_copy:
+            assert self.now < end, f"station {slot} still waits for a second copy"
+            self.run(SECOND)
+
     def frames(self, *kinds: type) -> list[Any]:
         """Return the frames of these types that stations have sent to each other, in order."""
         return [frame for _, _, frame in self.sent if isinstance(frame, kinds)]
@@ -286,6 +329,12 @@ def record_ticks(net) -> list[list]:
 @pytest.fixture
 def make_net() -> type[Net]:
     return Net
+
+
+@pytest.fixture
+def tokenless() -> str:
+    """The hosts to which the stations of a fixture grant no resume token. Tests override it with a parameter."""
+    return ""
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from roamcast.middleware.model.host_frames import (
+    JOINED_AT,
     PROTOCOL_VERSION,
     Ack,
     Data,
@@ -14,13 +15,15 @@ from roamcast.middleware.model.host_frames import (
     LiveData,
     LiveMsg,
     Msg,
+    Ping,
+    ResumeToken,
     TopicData,
     Uack,
     Unsubscribed,
     UpFrame,
     Welcome,
 )
-from roamcast.middleware.model.rows import HostId, Kind, MessageId
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, HostId, Kind, MessageId, Vector, merged
 from roamcast.middleware.model.settings import SECOND
 
 if TYPE_CHECKING:
@@ -31,7 +34,11 @@ GAP = b"<gap>"  # marks a discontinuity in Host.got
 
 
 class Host:
-    """A host that tracks an agent's state and checks the frames that it receives. It acts only when a test calls it."""
+    """A host that tracks an agent's state and checks the frames that it receives. It acts only when a test calls it.
+
+    Its application takes every message at once, and acknowledges in `ack`. With a resume token, a new session therefore
+    repeats nothing, unless the host has called `restart`.
+    """
 
     def __init__(self, net: Net, name: str, number: int, incarnation: int) -> None:
         self.net = net
@@ -46,6 +53,17 @@ class Host:
         self.received_to = 0
         self.own = 0
         self.outbox: dict[int, tuple[str | None, bytes]] = {}
+        self.last_change = 0
+        """The sequence number of the last SUB or UNSUB."""
+        self.token: ResumeToken | None = None
+        """The resume token, once it is valid."""
+        self.proof = b""
+        """The newest proof of a station's state."""
+        self._reached: Vector = ()
+        """The vector at `received_to`; empty in a session without a grant."""
+        self._past: Vector = ()
+        self._repeatable: set[MessageId] = set()
+        """The delivered messages that the token does not cover, because of a `restart`."""
         self.channel = 0
         self.misses: tuple[type, ...] = ()
         """The frame types that are lost on the way to this host."""
@@ -82,6 +100,9 @@ class Host:
             self.cursor,
             first_unacked,
             self.ping_s,
+            self.token,
+            proof=self.proof,
+            unchanged_from=0 if self.token is None else self.last_change + 1,
         )
         return self.transmit(replace(frame, **changes))
 
@@ -104,11 +125,23 @@ class Host:
         return self.received[before:]
 
     def ack(self) -> list[DownFrame]:
-        """Acknowledge everything received."""
+        """Acknowledge everything received. A new message arrives only after `Net.deliver`, with its second copy."""
         self.cursor = self.received_to
         for frame in self.frames(Msg):
             self.acknowledged.update({(item.slot, item.n): True for _, item in frame.entries})
-        return self.transmit(Ack(self.last_epoch, self.cursor))
+        self._validate()
+        if self.token is not None:
+            self.acknowledged.update({ident: True for ident in self.acknowledged if ident not in self._repeatable})
+            self.token = replace(self.token, acked=self.token.given)
+        return self.transmit(Ack(self.last_epoch, self.cursor, self._acked))
+
+    def ping(self) -> list[DownFrame]:
+        """Send a PING, which acknowledges nothing new."""
+        return self.transmit(Ping(self.last_epoch, self.cursor, self._acked))
+
+    @property
+    def _acked(self) -> Vector:
+        return () if self.token is None else self.token.acked
 
     def send(self, body: bytes, to: str | None = None) -> list[DownFrame]:
         """Queue and send a new message."""
@@ -120,6 +153,8 @@ class Host:
         """Queue and send a message on a topic, a SUB or an UNSUB."""
         self.own += 1
         self.outbox[self.own] = (None, body)
+        if kind in SUBSCRIPTION_KINDS:
+            self.last_change = self.own
         return self.transmit(TopicData(self.last_epoch, self.own, self.received_to, kind, topic, body))
 
     def live(
@@ -129,9 +164,10 @@ class Host:
         return self.transmit(LiveData(self.last_epoch, self.own, to, topic, deadline, body, tag))
 
     def write(self, *bodies: bytes, to: str | None = None) -> None:
-        """Send messages, acknowledge what has come back, and deliver them to all stations."""
+        """Send messages, deliver them to all stations, and acknowledge what has come back."""
         for body in bodies:
             self.send(body, to)
+        self.net.deliver()
         self.ack()
         self.net.deliver()
 
@@ -145,6 +181,12 @@ class Host:
         """Retransmit the outbox."""
         for number, (to, body) in list(self.outbox.items()):
             self.transmit(Data(self.last_epoch, number, self.received_to, to, body))
+
+    def restart(self) -> None:
+        """Continue as a new process, whose next session repeats what has not been acknowledged."""
+        if self.token is not None:
+            self.token = replace(self.token, given=self.token.acked)
+            self._repeatable = {ident for ident, is_acknowledged in self.acknowledged.items() if not is_acknowledged}
 
     def renew(self) -> None:
         """Lose all state and become a new incarnation."""
@@ -160,6 +202,7 @@ class Host:
         if channel != self.channel or isinstance(frame, self.misses):
             return
         self.received.append(frame)
+        self.proof = getattr(frame, "proof", b"") or self.proof
         match frame:
             case Welcome() if frame.epoch == self.epoch:
                 self.last, self.last_epoch, self.cursor, self.received_to = (
@@ -172,6 +215,7 @@ class Host:
                 if frame.gap:
                     self.got.append(GAP)
                 self._ended(frame.ended)
+                self._granted(frame)
             case Msg(prev, last, entries):
                 assert prev == self.received_to, f"{self.name} is at {self.received_to}, but the frame follows {prev}"
                 self.received_to = last
@@ -186,19 +230,53 @@ class Host:
                     assert not self.acknowledged.get(ident), (
                         f"{self.name} has acknowledged {ident} {item.body!r} before"
                     )
+                    is_repeat = ident in self.acknowledged and ident not in self._repeatable
+                    assert self.token is None or not is_repeat, f"the token of {self.name} covers {ident} {item.body!r}"
+                    self._repeatable.discard(ident)
+                    if position >= 0:
+                        self._pass(*ident)
                     if ident not in self.acknowledged:
                         self.acknowledged[ident] = False
                         marked = MARKERS[item.kind] + item.topic.encode() if item.kind in MARKERS else item.body
                         self.got.append(marked if item.kind is not Kind.REFUSED else b"refused")
+                for _, slot, n in frame.skipped:
+                    self._pass(slot, n)
             case LiveMsg(last=last):
                 assert last == self.received_to, (
                     f"{self.name} is at {self.received_to}, but the live message follows {last}"
                 )
                 self.got.append(b"*" + frame.body)
+                self._advance(frame.past)
             case Unsubscribed():
                 self._ended(frame.ended)
+                self._advance(frame.past)
             case Uack():
                 self._stored(frame.last_number)
+
+    def _granted(self, frame: Welcome) -> None:
+        if frame.grant is None:
+            self.token, self._reached, self._past = None, (), ()
+            return
+        self._reached = frame.grant.base
+        self._advance(frame.grant.past)
+        if all(self.acknowledged.values()):
+            self._validate()
+
+    def _validate(self) -> None:
+        """Start using a granted token, unless a spool has yet to be acknowledged."""
+        if self.token is None and self._reached and (self.cursor >= -1 or self.cursor == JOINED_AT):
+            self.token = ResumeToken(self._reached, self._reached, self._past)
+
+    def _pass(self, slot: int, n: int) -> None:
+        """Move past the log entry (slot, n), in a session with a grant."""
+        if self._reached:
+            self._reached = merged(self._reached, (*[0] * slot, n))
+            self._advance(self._reached)
+
+    def _advance(self, past: Vector) -> None:
+        self._past = merged(self._past, past)
+        if self.token is not None:
+            self.token = ResumeToken(self.token.acked, merged(self.token.given, self._reached), self._past)
 
     def _ended(self, ended: tuple[tuple[int, int, str], ...]) -> None:
         news = [one for one in ended if one not in self.ended or not one[2]]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.middleware.model.host_frames import DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, DownFrame, Hello, UpFrame
 from roamcast.middleware.model.settings import Settings
 from roamcast.mss_station.net.hosts import HostPort
 from roamcast.mss_station.net.live_budget import LiveBudget
@@ -50,5 +50,5 @@ class Port:
         return [(channel, decode_down(data)) for channel, data in self.router.sent]
 
 
-def hello(name: str, e: int = 1, version: tuple[int, int] = (1, 0)) -> bytes:
+def hello(name: str, e: int = 1, version: tuple[int, int] = PROTOCOL_VERSION) -> bytes:
     return encode_up(Hello(version, name, 5, False, e, 1, 0, 0, 1, 5))

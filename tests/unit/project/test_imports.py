@@ -68,7 +68,6 @@ CORE_LIBRARY = {
 """Modules that a protocol core may import. None of them blocks, reads a clock or performs I/O."""
 
 SIMULATOR = "roamcast.middleware.simulator"
-COMPATIBILITY = ("roamcast.middleware.released_paths", "roamcast.middleware.released_fields")
 SIMULATOR_FORBIDDEN = {"asyncio", "logging", "select", "selectors", "socket", "sqlite3", "ssl", "threading"}
 
 
@@ -77,7 +76,7 @@ def is_under(name: str, *namespaces: str) -> bool:
 
 
 def is_core(source) -> bool:
-    return is_under(source.module, "roamcast.middleware") and not is_under(source.module, SIMULATOR, *COMPATIBILITY)
+    return is_under(source.module, "roamcast.middleware") and not is_under(source.module, SIMULATOR)
 
 
 def test_libraries(package_sources):

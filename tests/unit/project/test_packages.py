@@ -165,7 +165,6 @@ def test_commands_install_only_what_they_need(name, options, extras):
     [
         (["--quick"], []),
         (["--failover"], ["nats-server"]),
-        (["--releases"], ["nats-server"]),
         (["--bridge"], ["postgres"]),
         (["--bridge-writers"], ["postgres"]),
         (["--deployment"], ["postgres", "nats-server"]),

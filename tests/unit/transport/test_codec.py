@@ -145,11 +145,11 @@ def test_a_handshake_of_another_major_version_has_its_own_error() -> None:
         (dumps([1, [0, 9], 1, 2, 3, 4, 5, 6, 7, 8, 9]), decode_up),
         (dumps([8, [2, 0]]), decode_down),
     ):
-        with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.1") as caught:
+        with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.7") as caught:
             decode(data)
         assert caught.value.code == "version"
-    for major in (1, 3):
-        with pytest.raises(OtherVersion, match=rf"version {major}\.0; this side speaks 2\.4"):
+    for major in (2, 4):
+        with pytest.raises(OtherVersion, match=rf"version {major}\.0; this side speaks 3\.0"):
             decode_peer(dumps([32, [major, 0], "group"]))
     for data in (dumps([1, 2, "anna"]), dumps([1, [1, 0], "anna"]), dumps([1])):  # no version; ours, but broken
         with pytest.raises(DecodeError) as broken:

@@ -106,9 +106,9 @@ def test_a_join_is_small_and_has_room_for_a_newer_minor_version() -> None:
 
 
 def test_a_join_of_another_major_version_has_its_own_error() -> None:
-    assert decode_join(encode_join(replace(JOIN, version=(3, 0)))).version == (3, 0)
-    with pytest.raises(OtherVersion, match=r"unsupported protocol version 3\.0; this side speaks 2\.4"):
-        decode_join(dumps([80, [3, 0], {"id": "dale"}]))
+    assert decode_join(encode_join(replace(JOIN, version=(2, 4)))).version == (2, 4)
+    with pytest.raises(OtherVersion, match=r"unsupported protocol version 2\.4; this side speaks 3\.0"):
+        decode_join(dumps([80, [2, 4], {"id": "dale"}]))
 
 
 def test_all_present_and_former_members_fit_in_an_answer() -> None:

@@ -11,7 +11,6 @@ from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.runs import coalesce, expand
 from roamcast.transport.codec import DOWN, UP, decode_item, encode_item
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.wire.host_fast import item_without_properties
 from roamcast.transport.wire.properties import decode_properties, encode_properties
 
 PROPERTIES = encode_properties({"type": "job"}, ("ada", 7, 3))
@@ -44,14 +43,6 @@ def test_runs_carry_no_properties_and_no_imitation():
     assert [type(frame) for frame in frames] == [DataRun, Data, Data, DataRun]
     (foreign,) = expand(UP.decode(dumps([96, 1, 1, 0, None, [IMITATION]])))
     assert payloads.split(foreign.body) == (b"", IMITATION)
-
-
-@pytest.mark.parametrize("carrier", ["item", "topic item"])
-def test_an_item_for_an_older_agent_has_the_plain_body(carrier):
-    make = CARRIERS[carrier][0]
-    plain = encode_item(make(payloads.join(b"", IMITATION)))
-    assert item_without_properties(plain) is plain
-    assert item_without_properties(encode_item(make(payloads.join(PROPERTIES, IMITATION)))) == plain
 
 
 @pytest.mark.parametrize(

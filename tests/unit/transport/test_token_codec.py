@@ -1,4 +1,4 @@
-"""The fields of host link 1.3 survive a round trip, cost nothing at their defaults, and are validated."""
+"""The fields of the resume token survive a round trip, cost nothing at their defaults, and are validated."""
 
 from __future__ import annotations
 

@@ -97,7 +97,8 @@ def complete_vector(rule: str) -> list[Any]:
     """Return the plain form of a rule's golden vector, with all optional elements."""
     fields = ("lifetimes", "lifetime", "arrival", "properties", "proof", "lossy", "stored", "entries-acked", "tag")
     newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
-    named = {"pong": "pong-end", "reset": "reset-number", "lan-packet": "lan-packet-step"}
+    named = {"pong": "pong-end", "reset": "reset-number", "lan-packet": "lan-packet-step", "claims": "claims-disk-full"}
+    named["welcome"] = "welcome-alone"
     name = named.get(rule) or rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
@@ -191,8 +192,7 @@ NESTED = {
 def test_labels_within_frames_are_the_fields_of_what_they_carry(rule: str, kind: type) -> None:
     *_, array = RULES[rule].partition("[")
     parts = elements("[" + array)
-    carried = [field for field in fields(kind) if (kind, field.name) != (View, "lossy")]  # that is in CLAIMS
-    for part, field in zip(parts, carried, strict=True):
+    for part, field in zip(parts, fields(kind), strict=True):
         if ":" in part.split("[")[0]:
             assert part.split(":")[0].replace("-", "_") == field.name
 

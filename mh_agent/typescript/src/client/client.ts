@@ -328,14 +328,6 @@ export class Client {
   }
 }
 
-type BasicStatus = Omit<ClientStatus, "catchingUp" | "discarded">;
-
-/** The members that a client had in release 0.4.0. The hooks of that release require no others. */
-export type BasicClient = Omit<Client, "unsent" | "onUnsent" | "dismiss" | "onBatch" | "status" | "onStatus"> & {
-  readonly status: BasicStatus;
-  onStatus(listener: (status: BasicStatus) => void): () => void;
-};
-
 /** @internal Check the options of a sign-out, and apply their defaults. */
 export function signOutRequest(options: SignOutOptions = {}): SignOutRequest {
   const { erase = true, leave = false, timeout = CLOSE_TIMEOUT, joins, reference } = options;

@@ -42,7 +42,7 @@ export type Request =
   | { type: "receipts" | "unsent" | "flush" | "rejoin" };
 
 export interface Call {
-  /** The tab's random id, a dot, and the call's number in that tab. Release 0.4.0 uses a random id alone. */
+  /** The tab's random id, a dot, and the call's number in that tab. */
   id: string;
   /** The number of the tab's newest call. */
   newest?: number | undefined;

@@ -1,10 +1,10 @@
 import { GLOBAL_TIMERS, Timer } from "../agent/timers.js";
-import type { BasicClient } from "./client.js";
+import type { Client } from "./client.js";
 import { Rereader } from "./rereader.js";
 import { CALLBACK_TIMEOUT, stillRunning } from "./time-limits.js";
 
 /** For each client, the readers of the views that have a subscriber. */
-const readers = new WeakMap<BasicClient, Set<Rereader>>();
+const readers = new WeakMap<Client, Set<Rereader>>();
 
 /** The latest result of a read of the application's database. */
 export class SavedView<T> {
@@ -15,7 +15,7 @@ export class SavedView<T> {
   private isLoading = false;
 
   constructor(
-    private readonly client: BasicClient,
+    private readonly client: Client,
     private readonly load: () => T | Promise<T>,
   ) {}
 
@@ -61,7 +61,7 @@ export class SavedView<T> {
 }
 
 /** Wait until the client's views, and any that replace them meanwhile, have read the events that were saved so far. */
-export async function savedViewsCaughtUp(client: BasicClient): Promise<void> {
+export async function savedViewsCaughtUp(client: Client): Promise<void> {
   const awaited = new Set<Rereader>();
   for (;;) {
     const others = [...(readers.get(client) ?? [])].filter((reader) => !awaited.has(reader));

@@ -293,7 +293,7 @@ export class Tab implements Candidate {
     this.calls.clear();
     const { code, message } = error;
     const problem = code === "platform" ? { problem: message, problemCode: code } : {};
-    // An owner of release 0.4.0 does not count the messages that it erases.
+    // A sign-out that was stored by release 0.4.0 has no count of the erased messages.
     const discarded = this.signOut?.isErased ? (this.signOut.discarded ?? this.status.outbox) : 0;
     const signedOut = code === "signed-out" ? { state: code, discarded } : {};
     this.setStatus({ ...STARTING, state: "closed", ...signedOut, ...problem });

@@ -35,6 +35,8 @@ export class Attachment {
   problem: string | null = null;
   /** Whether a handshake has been refused for this host's key since the last session. */
   isKeyRefused = false;
+  /** Set if this round has met a station that is too old. That says more than the failures of the others. */
+  private versionProblem: string | null = null;
   /** The options of the current connection. */
   options: LinkOptions | null = null;
   /** The station that the application asked for. Its handshake continues during a session elsewhere. */
@@ -133,7 +135,7 @@ export class Attachment {
 
   /** Forget a connection other than the current one. */
   unusedFailed(connection: number, reason: string): void {
-    if (this.find(connection) && this.phase !== "open") this.problem = reason;
+    if (this.find(connection) && this.phase !== "open") this.problem = this.versionProblem ?? reason;
     this.handshakes.keep((one) => one.connection !== connection);
   }
 
@@ -153,6 +155,7 @@ export class Attachment {
   // ---- attempts ----
 
   startRound(first: readonly number[] = [this.last], avoid?: number): void {
+    this.versionProblem = null;
     if (this.now < this.backOffUntil) {
       this.problem = "another process has attached with this host's identity";
       this.pauseFor(this.backOffUntil - this.now);
@@ -201,12 +204,23 @@ export class Attachment {
     }
     this.phase = "open";
     this.last = this.station;
-    this.problem = null;
+    this.problem = this.versionProblem = null;
     this.isKeyRefused = false;
     this.roaming.attached(this.station);
     this.roaming.update(stations);
     this.closeUnused();
     this.host.liveness.pings.idle.attached(this.station, this.current?.started ?? this.now);
+  }
+
+  /**
+   * Decline the WELCOME of a station below host link 1.7. To the group that looks like a lost WELCOME, so it keeps the
+   * host's messages.
+   */
+  declineOldStation(stations: readonly Station[]): void {
+    const remedy = "upgrade the group's stations to Roamcast 0.6.0 or newer";
+    this.versionProblem = `station ${this.roaming.nameOf(this.station)} is too old for this agent; ${remedy}`;
+    this.roaming.update(stations);
+    this.failed(this.versionProblem);
   }
 
   /** Give up the current connection, and try the next station. */
@@ -287,7 +301,7 @@ export class Attachment {
   }
 
   private moveOn(reason: string): void {
-    this.problem = reason;
+    this.problem = this.versionProblem ?? reason;
     this.nextAttempt();
   }
 

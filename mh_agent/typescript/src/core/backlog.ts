@@ -4,7 +4,7 @@ import type { Session } from "./session.js";
 /**
  * The end of what waits for the host at one moment of a session, although new messages keep arriving.
  *
- * The answer to a later PING names a position that covers it. Before host link 1.7, two idle PONGs stand for that.
+ * The answer to a later PING names a position that covers it.
  */
 export class BacklogMark {
   private readonly pongsNeeded: number;
@@ -34,9 +34,9 @@ export class BacklogMark {
   }
 
   private isCoveredBy(position: number): boolean {
-    const { end, idle } = this.session.pongs;
+    const { end } = this.session.pongs;
     if (!this.isAnswered) return false;
     if (end !== null) this.end = Math.min(end, this.end ?? end);
-    return this.end === null ? idle >= 2 : position >= this.end;
+    return this.end !== null && position >= this.end;
   }
 }

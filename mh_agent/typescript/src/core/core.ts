@@ -297,9 +297,12 @@ export class Core {
     const hasJoined = frame.at === JOINED_AT && host.inbox.cursor.epoch === 0; // there was an older incarnation
     if (frame.version[0] !== VERSION[0]) {
       this.finish("version", `the station speaks version ${frame.version.join(".")}`);
+    } else if (!frame.lifetimes) {
+      // A station of 0.6.0 names a lower version in WELCOME, so only this field shows that it has accepted 1.7.
+      attachment.declineOldStation(frame.stations);
     } else if (hasJoined && !this.context.settings.mayTakeOver && !this.isRenewed) {
       this.finish("taken", "this host has attached with another state, which this one would replace");
-    } else if (this.sleptInEpoch === attachment.epoch && frame.lifetimes) {
+    } else if (this.sleptInEpoch === attachment.epoch) {
       attachment.failed("frozen while attaching"); // by this old reading of the clock, nothing would have expired
     } else if (frame.lastNumber > host.outbox.highestSent) {
       this.renew(frame.lastNumber); // the state was rolled back

@@ -101,7 +101,7 @@ export class Inbox {
   open(welcome: Welcome): void {
     this.cursor.open(welcome.epoch, welcome.at);
     this.cursor.raiseSeen(welcome.passed);
-    this.clock.open(this.context.now, welcome.lifetimes ? welcome.reading : 0);
+    this.clock.open(this.context.now, welcome.reading);
     this.live.open(welcome.reading);
     if (welcome.gap) {
       this.notices.add("discontinuity");

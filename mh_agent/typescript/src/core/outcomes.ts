@@ -76,7 +76,7 @@ export class Outcomes {
   }
 
   /** Report the stored messages that no station has any more: `absent`, and from `from` on, unless that is 0. */
-  lose(absent: readonly number[], from = 0): void {
+  lose(absent: readonly number[], from: number): void {
     const { firstUnacked } = this.outbox;
     const lost = new Set(absent.filter((number) => number < firstUnacked));
     const listedFrom = absent.reduce((least, number) => Math.min(least, number), firstUnacked);

@@ -24,7 +24,8 @@ export class PresenceOrder {
   /** Record and return the item's value, or return null if it is outdated. */
   admit(item: Item, isRetained: boolean): Presence | null {
     const host = `${item.incarnation32}/${item.sender}`;
-    const order = 2 * item.number + Number(item.kind === Kind.offline);
+    const epoch = Math.min(item.number, 2 ** 62); // the other host has chosen it, and a record holds only 64 bits
+    const order = 2 * epoch + Number(item.kind === Kind.offline);
     const newest = this.delivered.get(host) ?? (isRetained ? undefined : this.saved.get(host));
     if (newest !== undefined && order < newest) return null;
     this.delivered.set(host, order);

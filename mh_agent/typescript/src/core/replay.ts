@@ -1,5 +1,6 @@
 /**
- * Recognise the entries that a session without a resume token replays.
+ * Recognise the entries that a session without a resume token replays. Stored hosts that have no token return through
+ * this path, and use it until their token is valid.
  *
  * An entry that is acknowledged while its position in the next session is unknown is a late acknowledgement, and is
  * saved by its id until the cursor covers it. Entries that were delivered and not acknowledged are kept in memory.

@@ -40,7 +40,7 @@ export class Session {
   private readonly livePause = new PingBarrier();
   private readonly liveUplink: LiveUplink;
 
-  /** Start the session: acknowledge it, and send the whole outbox. `options` is null under host link 1.1. */
+  /** Start the session: acknowledge it, and send the whole outbox. `options` is null if that frame was lost. */
   constructor(
     private readonly host: Host,
     readonly welcome: Welcome,
@@ -48,7 +48,7 @@ export class Session {
   ) {
     this.openedAt = host.context.now;
     this.liveUplink = new LiveUplink(this.openedAt);
-    this.uplink = new Uplink(host, welcome, options);
+    this.uplink = new Uplink(host, welcome);
     this.uplink.settle();
     host.identity.keepProof(welcome.proof);
     host.inbox.open(welcome);
@@ -86,7 +86,7 @@ export class Session {
   }
 
   private dispatch(frame: DownFrame): string | null {
-    const { context, inbox, outbox, outcomes, liveness } = this.host;
+    const { context, inbox, outbox, liveness } = this.host;
     if ("epoch" in frame && frame.epoch !== this.welcome.epoch) return null;
     switch (frame.type) {
       case "msg":
@@ -110,9 +110,6 @@ export class Session {
         break;
       case "progress":
         liveness.fragmentPassed("up");
-        break;
-      case "fates":
-        outcomes.lose(frame.absent);
         break;
       case "liveRefused":
         context.report({ message: [0, -frame.tag], state: "dropped", reason: frame.code });
@@ -168,7 +165,7 @@ export class Session {
     const { inbox, liveness, context } = this.host;
     if (frame.last !== inbox.cursor.received) return LOST;
     this.uplink.timestamps?.follow(frame.clock);
-    if (inbox.putLive(frame) > LIVE_BACKLOG && this.options && !this.livePause.isPending) {
+    if (inbox.putLive(frame) > LIVE_BACKLOG && !this.livePause.isPending) {
       context.send({ type: "liveFlow", paused: true });
       this.livePause.start(liveness.awaitsPong);
       this.probe();
@@ -181,7 +178,7 @@ export class Session {
   private receivePong(frame: Pong): string | null {
     const { context, identity, inbox, outcomes, liveness } = this.host;
     if (frame.reading) this.uplink.timestamps?.setWallClock(context.now, frame.reading);
-    inbox.clock.observe(context.now, this.welcome.lifetimes ? frame.reading : 0, liveness.askedAt);
+    inbox.clock.observe(context.now, frame.reading, liveness.askedAt);
     liveness.ponged();
     liveness.pings.limitIdle(frame.pingMax * SECOND);
     this.liveUplink.ponged(context.now, liveness.delay.shortest);
@@ -206,7 +203,6 @@ export class Session {
     const { context, outbox, liveness } = this.host;
     const { now } = context;
     if (this.liveUplink.isCongested(now, liveness.delay.shortest) || now >= liveness.stalledAt) return "congested";
-    if (!this.uplink.canCarry(message)) return "no-headers";
     const { kind, to, body, properties } = message;
     context.send({
       type: "liveData",

@@ -1,35 +1,21 @@
 /** The sending half of a session: transmit the outbox, and turn the station's answers into receipts. */
 
-import { decodeText, EMPTY } from "../wire/bytes.js";
-import {
-  type Content,
-  type Item,
-  Kind,
-  type LinkOptions,
-  type MessageId,
-  type Uack,
-  type UpFrame,
-  type Welcome,
-} from "../wire/frames.js";
+import { decodeText } from "../wire/bytes.js";
+import { type Item, Kind, type MessageId, type Uack, type UpFrame, type Welcome } from "../wire/frames.js";
 import { Timestamps } from "./clocks.js";
 import type { Outcome } from "./context.js";
 import type { Host } from "./host.js";
 import { EXPIRED, isPlaceholder, type Queued } from "./outbox.js";
 
-/** A message that the station cannot carry goes, empty, to a name that no host can have. That uses up its number. */
-const UNSUPPORTED = {
-  "(no headers)": "the station does not support headers and replies; upgrade it, or send the message without them",
-  "(no ttl)": "the station does not support ttl; upgrade all stations, or send the message without it",
-};
-/** The starts of the reasons with which the stations of each release refuse a placeholder. */
-const PLACEHOLDER_REFUSALS = [`not sent in time ${EXPIRED}`, `host '${EXPIRED}' `, `no member host '${EXPIRED}'`];
+/** The start of the reason with which a station refuses a placeholder. */
+const PLACEHOLDER_REFUSAL = `not sent in time ${EXPIRED}`;
 
 type Refusal = Omit<Outcome, "message">;
 
 export class Uplink {
   /** Set when DATA is sent. The session clears it. */
   hasSent = false;
-  /** Null if the station sets the timestamps. */
+  /** Null without a grant, when the station sets the timestamps. */
   readonly timestamps: Timestamps | null = null;
   /** By number, the position that had been delivered when a message was queued in this session. */
   private readonly cursors = new Map<number, number>();
@@ -39,7 +25,6 @@ export class Uplink {
   constructor(
     private readonly host: Host,
     private readonly welcome: Welcome,
-    private readonly options: LinkOptions | null,
   ) {
     if (!welcome.grant) return;
     this.timestamps = new Timestamps(host.identity.incarnation32);
@@ -76,10 +61,6 @@ export class Uplink {
       this.cursors.set(number, inbox.deliveredPosition);
       this.send(number);
     }
-  }
-
-  canCarry({ properties }: Content): boolean {
-    return !properties || Boolean(this.options?.properties);
   }
 
   /** The station's clock at which a frame arrives unless it is held up; 0 if that is unknown. */
@@ -149,12 +130,6 @@ export class Uplink {
     const { kind, to, body, properties, timestamp } = entry;
     const place = { epoch: this.welcome.epoch, number, cursor: this.cursors.get(number) ?? this.welcome.at };
     const expiry = this.host.outbox.expiries.get(number);
-    const lacksLifetimes = expiry !== undefined && !this.welcome.lifetimes;
-    if (lacksLifetimes || !this.canCarry(entry)) {
-      const nobody = lacksLifetimes ? "(no ttl)" : "(no headers)";
-      this.refusals.set(number, { state: "refused", reason: UNSUPPORTED[nobody] });
-      return { type: "data", ...place, to: nobody, body: EMPTY, properties: null, lifetime: 0, arrival: 0 };
-    }
     const lifetime = expiry === undefined ? 0 : Math.max(1, expiry - this.host.context.now);
     const message = { ...place, body, properties, lifetime, arrival: lifetime && this.arrival };
     if (kind < Kind.topic) return { type: "data", ...message, to };
@@ -163,7 +138,5 @@ export class Uplink {
 }
 
 function refusalOf(id: MessageId, reason: string): Refusal {
-  if (PLACEHOLDER_REFUSALS.some((start) => reason.startsWith(start))) return { state: "expired" };
-  const unsupported = Object.entries(UNSUPPORTED).find(([nobody]) => reason.includes(nobody));
-  return { state: "refused", reason: unsupported?.[1] ?? reason, id };
+  return reason.startsWith(PLACEHOLDER_REFUSAL) ? { state: "expired" } : { state: "refused", reason, id };
 }

@@ -136,6 +136,7 @@ const READERS: Record<number, (e: Elements) => DownFrame> = {
     absentFrom: e.optional(natural, 0),
     lifetimes: e.optional(flag, false),
     liveDelta: e.optional(natural, 0),
+    isAlone: e.optional(flag, false),
   }),
   9: readMsg,
   10: (e) => ({
@@ -173,7 +174,6 @@ const READERS: Record<number, (e: Elements) => DownFrame> = {
   18: () => ({ type: "left" }),
   20: (e) => ({ type: "move", stations: e.next(stations) }),
   22: (e) => ({ type: "ask", epoch: e.next(natural) }),
-  23: (e) => ({ type: "fates", epoch: e.next(natural), absent: e.next(list(natural)) }),
   25: (e) => ({ type: "unsubscribed", epoch: e.next(natural), ended: e.next(ended), past: e.optional(vector, []) }),
   28: (e) => ({
     type: "liveMsg",

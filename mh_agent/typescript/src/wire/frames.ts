@@ -153,6 +153,7 @@ export interface Welcome {
   absentFrom: number;
   lifetimes: boolean;
   liveDelta: number;
+  isAlone: boolean;
 }
 
 /** The positions in `entries` and `skipped`, and the numbers in `skipped`, are absolute. */
@@ -239,7 +240,6 @@ export type DownFrame =
   | { type: "refused"; code: string; text: string }
   | { type: "noSession" | "left" | "progress" }
   | { type: "move"; stations: Station[] }
-  | { type: "fates"; epoch: number; absent: number[] }
   | { type: "unsubscribed"; epoch: number; ended: EndedSubscription[]; past: Vector }
   | { type: "liveRefused"; code: string; text: string; tag: number }
   | { type: "rejected"; epoch: number; number: number; slot: number; n: number; reason: string };

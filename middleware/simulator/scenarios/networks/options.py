@@ -21,10 +21,6 @@ class NetworkOptions(LinkShape):
     """Number of messages in a backlog."""
     small_bytes: int
     """Body size of each of them."""
-    fixed_timeouts: bool
-    """The host behaves as under host link 1.1: one handshake at a time, no fragments, no allowance for delay."""
-    failover: bool
-    """Whether the stations grant resume tokens, with which the host gives up on a silent station sooner."""
 
 
 def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> NetworkOptions:
@@ -41,8 +37,6 @@ def draw_networks(seed: int, overrides: Mapping[str, Any] | None = None) -> Netw
         "large_bytes": (30_000, 200_000, largest),
         "backlog": (60, 60, 200, 700),
         "small_bytes": (20, 1_000, 5_000),
-        "fixed_timeouts": (False,),
-        "failover": (False, True),
     }
     draw = Draw(NetworkOptions, seed, overrides)
     drawn = {name: type(values[0])(draw.pick(name, *values)) for name, values in choices.items()}

@@ -4,8 +4,7 @@ A phone on a shaped link exchanges messages with a server on a fast one. Besides
 checks time: to attach, to transfer, to notice a dead link and to skip a dead station. It ends with random faults, and
 with pushes whose drains meet dead and working links.
 
-A working link must never be dropped. With failover, the exception is a stall that outlasts the shorter timeout of a
-host with a token.
+A working link must never be dropped. The exception is a stall that outlasts the agent's timeout.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from typing import Any
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.settings import AUTO_COPIES, MS, SECOND, Settings
+from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.engine.disk import Disk, apply_writes, copy_state
@@ -47,12 +46,10 @@ PUSH_TIME = 8 * SECOND
 PUSH_ROUND_TRIP_MAX = 400 * MS
 PUSH_RATE_MIN = 20_000
 """On a link with a longer round trip or fewer bits per second, the time of a push may not suffice to attach again."""
-FIXED_TIMEOUTS = AgentSettings(allowance_max=0, timeout_backoff_max=0, slowest_bytes_per_s=1 << 60)
-"""2 s to attach and 10 s for an answer, whatever the delay and whatever arrives meanwhile."""
 
 
 class NetworkSimulation(Run[NetworkOptions]):
-    """Three stations and two hosts, all with default settings apart from failover."""
+    """Three stations and two hosts, all with default settings."""
 
     EVENTS_MAX = 1_500_000
 
@@ -64,7 +61,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         self.stations: dict[int, StationNode] = {}
         self._seed = seed
         self._reconnects = 0
-        settings = Settings(failover=options.failover, copies=AUTO_COPIES)
+        settings = Settings()
         wired = WiredNet(self.world, self.radio.model, stream(seed, "wired"), self.stations)
         for slot in SLOTS:
             rng = stream(seed, f"station {slot}")
@@ -82,8 +79,8 @@ class NetworkSimulation(Run[NetworkOptions]):
                 rng,
                 0,
             )
-        self.phone = self._host("phone", 1, options.fixed_timeouts)
-        self.server = self._host("server", 2, fixed_timeouts=False)
+        self.phone = self._host("phone", 1)
+        self.server = self._host("server", 2)
         self._round_trip = options.round_trip + 2 * options.jitter
         self._slower_rate = min(options.up_rate, options.down_rate)
 
@@ -103,8 +100,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         self._fetch_backlog()
         self._lose_link_and_station()
         self._random_faults()
-        if not options.fixed_timeouts:
-            self._pushes()
+        self._pushes()
         self.checker.finish([self.phone.name, self.server.name])
 
     def counts(self) -> dict[str, int]:
@@ -208,7 +204,7 @@ class NetworkSimulation(Run[NetworkOptions]):
     def _time_to_notice(self) -> int:
         """Return the time in which the phone must give up a dead link. Stalls raise its allowance unpredictably."""
         options = self.options
-        if not options.failover or options.fixed_timeouts or options.stall:
+        if options.stall:
             return NOTICE_DEAD_LINK
         round_trip = self._round_trip + 8 * ATTACH_BYTES * SECOND // self._slower_rate // len(HANDSHAKE_BYTES)
         return token_timeout(round_trip, 0) + 2 * round_trip
@@ -255,7 +251,7 @@ class NetworkSimulation(Run[NetworkOptions]):
     def _expect_excused_reconnect(self, situation: str) -> None:
         """Check why the phone has left its session, and wait for the next one."""
         silences = self.phone.silences
-        if not self.options.failover or not silences:
+        if not silences:
             raise Violation("working link dropped", [situation])
         if (reason := why_unjustified(silences[0], self.options, self.radio)) is not None:
             raise Violation("working link dropped", [situation, reason])
@@ -273,9 +269,8 @@ class NetworkSimulation(Run[NetworkOptions]):
 
     # ---- helpers ----
 
-    def _host(self, name: str, counter: int, fixed_timeouts: bool) -> RacingHost:
+    def _host(self, name: str, counter: int) -> RacingHost:
         rng = stream(self._seed, f"host {name}")
-        settings = FIXED_TIMEOUTS if fixed_timeouts else AgentSettings()
         disk = Disk(AgentImage(), apply_facts, copy_image, rng)
         return RacingHost(
             self.world,
@@ -284,11 +279,10 @@ class NetworkSimulation(Run[NetworkOptions]):
             self.stations,
             name,
             SLOTS[0] << 32 | counter,
-            settings,
+            AgentSettings(),
             Behaviour(),
             disk,
             rng,
-            extended=not fixed_timeouts,
         )
 
     def _send(self, sender: RacingHost, receiver: RacingHost, count: int, size: int) -> None:

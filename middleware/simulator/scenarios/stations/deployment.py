@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from random import Random
 
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
@@ -22,10 +21,10 @@ from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.application import Behaviour, apply_facts, copy_image
 from roamcast.middleware.simulator.nodes.clustered_station import ClusterStationNode
 from roamcast.middleware.simulator.nodes.group import Group
-from roamcast.middleware.simulator.nodes.host import listing
+from roamcast.middleware.simulator.nodes.host import HostNode, listing
 from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
-from roamcast.middleware.simulator.nodes.station import header_only
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
+from roamcast.middleware.simulator.nodes.stored_forms import StoredForms
 from roamcast.middleware.simulator.scenarios.stations.layouts import draw_layout
 from roamcast.middleware.simulator.scenarios.stations.options import Options
 from roamcast.middleware.simulator.scenarios.stations.permissions import Permissions
@@ -59,10 +58,11 @@ class Deployment:
         self.host_type: Callable[[int], Callable[..., LiveHost]] = lambda _: LiveHost
         """Gives the class of the nth host. Tests replace it to run other agents."""
         self._layout_version = 0
-        self._is_failover_on = not options.failover_late
+        self.stored_forms = StoredForms(options.header_bytes, options.strips_for_all)
+        self._is_upgraded = not (options.tokenless or options.header_bytes)
         self._seed = seed
         self._disk_faults = sorted(disk_faults)
-        self.resends = Resends(group) if options.failover else None
+        self.resends = Resends(group)
         self._replicas = ReplicaChecker(group.stations, self.resends)
         for slot in founders:
             self._make_station(slot, founders, DurableState())
@@ -82,14 +82,14 @@ class Deployment:
             self.wired,
             slot=slot,
             founders=founders,
-            settings=replace(options.settings(), failover=options.failover and self._is_failover_on),
+            settings=options.settings(),
             disk=Disk(state, self._replicas.apply, copy_state, stream(self._seed, f"disk {slot}"), faults),
             faults=StationFaults(),
             rng=rng,
             skew=rng.randint(-options.skew, options.skew),
         )
-        if options.lean_blind:
-            node.placement = header_only
+        if not self._is_upgraded:
+            node.stored_forms = self.stored_forms
         if options.catch_up:
             node.delay_configuration(stream(self._seed, f"catch up {slot}"), options.catch_up, options.lags)
         node.check_delivery = check_permissions
@@ -141,12 +141,13 @@ class Deployment:
         """Return (name, slot, address, key) of each station that has not ended."""
         return tuple(map(listing, self.group.slots))
 
-    def enable_failover(self, rng: Random) -> None:
-        """Turn failover on. Each station learns of it after a random delay."""
-        self._is_failover_on = True
+    def upgrade(self) -> None:
+        """Restart all stations, which from now on grant every host a token and send all bodies."""
+        self._is_upgraded = True
+        self.stored_forms.end()
         for station in self.group.stations.values():
-            delay = rng.randint(0, 10 * self.options.wired_delay)
-            self.world.after(delay, station.reconfigure, self.options.settings())
+            if station.up:
+                station.crash_and_restart()
 
     def relayout(self, layout: Layout, rng: Random) -> None:
         """Change the cluster layout. Each station learns of it after a random delay."""
@@ -182,10 +183,9 @@ class Deployment:
         host = self.host_type(self.enrolled)(
             self.world, self.trace, self.radio, group.stations, name, number, settings, behaviour, disk, rng
         )
-
-        host.offers_token |= stream(self._seed, f"version {name}").random() >= self.options.old_agents
-        is_current = host.offers_token if self.options.failover else stream(self._seed, f"1.6 {name}").random() < 0.9
-        host.offers_wildcards = bool(self.options.family) and is_current
+        if not self._is_upgraded and stream(self._seed, f"token {name}").random() < self.options.tokenless:
+            host.began_without_token = True
+            self.stored_forms.tokenless.add(number)
 
         def done() -> None:
             self.trace.report("member", name)
@@ -203,6 +203,10 @@ class Deployment:
     def _first_start(self, host: LiveHost) -> None:
         if host.core is None and host.boot == 0 and not self.healed:
             host.start()
+
+    def gets_token(self, host: HostNode) -> bool:
+        """Return whether the stations grant the host a resume token."""
+        return host.number not in self.stored_forms.tokenless
 
     def is_known(self, name: str | None) -> bool | None:
         """Return True if all stations know the addressee, False if it does not exist, and otherwise None."""

@@ -48,7 +48,7 @@ class Adversary:
         if options.live_steps:
             clocks.compare(self._end + WRONG_TIME_MAX + COMPARE_INTERVAL)
             self._repeat("clock steps", options.live_steps, clocks.step)
-        elif options.failover and options.skew:
+        elif options.skew:
             clocks.compare(self._end, self._deployment.wired.answers)
         self._repeat("gateways", options.gateways_count, self._crash_gateway)
         self._repeat("layouts", options.layouts_count, self._relayout)
@@ -69,9 +69,9 @@ class Adversary:
         self._repeat("retirements", options.retired_count, self._operators.retire)
         self._repeat("losses", options.lost_count, self._operators.lose)
         self._repeat("stops", options.stops_count, self._stop)
-        if options.failover and options.failover_late:
-            rng = stream(self._seed, "failover on")
-            world.after(rng.randint(0, options.duration), self._deployment.enable_failover, rng)
+        self._repeat("fulls", options.fulls_count, self._fill_disk)
+        if options.upgrades:
+            world.after(stream(self._seed, "upgrade").randrange(options.duration), self._deployment.upgrade)
 
     def begin_load(self, duration: int, name: str = "more") -> None:
         """Send, subscribe and roam for another `duration`, at about the rates of the fault phase but without faults.
@@ -125,13 +125,13 @@ class Adversary:
                 continue
             padding = rng.randint(0, self._options.padding)
             host.submit(
-                label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to), self._ttl(rng, host)
+                label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to), self._ttl(rng)
             )
 
-    def _ttl(self, rng: Random, host: HostNode) -> int:
+    def _ttl(self, rng: Random) -> int:
         """Draw a message's lifetime; 0 for none."""
         expiring = self._options.expiring
-        if not expiring or not host.is_current or rng.random() >= expiring:
+        if not expiring or rng.random() >= expiring:
             return 0
         return rng.randint(1, rng.choice((20 * MS, 300 * MS, 3 * SECOND, 3_600 * SECOND)))
 
@@ -144,7 +144,7 @@ class Adversary:
         retain = rng.random() < self._options.retain
         cleared = retain and rng.random() < self._options.clear
         body = b"" if cleared else label.encode() + b" " + bytes(rng.randint(0, self._options.padding))
-        host.publish(label, "retain" if retain else "send", topic, body, known, self._ttl(rng, host))
+        host.publish(label, "retain" if retain else "send", topic, body, known, self._ttl(rng))
 
     def _send_live(self, rng: Random) -> None:
         """Send one or three live messages (to all, to one host, or on a topic), some followed by a durable one."""
@@ -251,6 +251,11 @@ class Adversary:
 
     def _freeze(self, rng: Random) -> None:
         self._station(rng).frozen_until = self._world.now + rng.randint(0, self._options.duration // 3)
+
+    def _fill_disk(self, rng: Random) -> None:
+        station = self._station(rng)
+        station.set_can_store(False)
+        self._later(rng.randint(0, self._options.duration // 2), station.set_can_store, True)
 
     def _partition(self, rng: Random) -> None:
         one = rng.choice(self._group.slots)

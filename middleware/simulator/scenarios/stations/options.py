@@ -15,11 +15,23 @@ from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
 from roamcast.middleware.simulator.scenarios.runner import Draw, require_one_of
 
-SCENARIOS = ("mixed", "few", "long", "group", "topics", "mixed-live", "composite", "failover", "ttl", "revocations")
+SCENARIOS = (
+    "mixed",
+    "few",
+    "long",
+    "group",
+    "topics",
+    "mixed-live",
+    "composite",
+    "failover",
+    "ttl",
+    "revocations",
+    "upgrade",
+)
 BASE_SCENARIOS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
 FAILOVER_BASE_SCENARIOS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
-"""The scenarios to which `failover` adds resume tokens and an outage. One is drawn for each seed."""
+"""The scenarios to which `failover` adds an outage, and `upgrade` the forms of old stores. Each seed draws one."""
 OUTAGES = ("kill", "freeze", "cut", "stop")
 
 
@@ -64,6 +76,8 @@ class Options(RunOptions):
     crashes_count: int
     freezes_count: int
     full_per_write: float
+    fulls_count: int
+    """Periods in which a station's disk is full, so that it discards the entries of its peers."""
     kills_count: int
     kill_per_effect: float
     naps_count: int
@@ -117,10 +131,14 @@ class Options(RunOptions):
     """Whether the operator stops waiting for the hosts of lost stations as soon as the fault phase ends."""
     copies: int
     """Stations that must have a message before it counts as stored."""
-    lean_bytes: int
-    """Size from which a direct message is replicated as a header-only entry; 0 = never."""
-    lean_blind: bool
-    """Whether stations place such bodies at no peer, so that every station that needs one must pull it."""
+    tokenless: float
+    """Probability that the stations grant a host no resume token before the upgrade."""
+    header_bytes: int
+    """Size from which a direct message is replicated as a header-only entry before the upgrade; 0 = never."""
+    strips_for_all: bool
+    """Whether no peer gets such a body, so that every station that needs one must pull it."""
+    upgrades: bool
+    """Whether the upgrade, a restart of all stations, comes in the fault phase. Otherwise the run ends before it."""
     skew: int
     """Maximum error of a station's clock."""
     topics: int
@@ -163,11 +181,6 @@ class Options(RunOptions):
     layouts_count: int
     """Changes of the cluster layout."""
     heartbeat: int
-    failover: bool
-    failover_late: bool
-    """Whether failover is turned on only during the fault phase, at each station at a different time."""
-    old_agents: float
-    """Probability that a host's agent does not support the resume token."""
     stops_count: int
     """Orderly restarts of a station."""
     new_devices: float
@@ -181,7 +194,7 @@ class Options(RunOptions):
     dead_link: bool
     """Whether the link between two stations then fails for a while."""
     expiring: float
-    """Probability that a message of a current agent has a lifetime."""
+    """Probability that a message has a lifetime."""
 
     def lifetime_errors(self) -> tuple[int, int]:
         """Return the most by which a lifetime may be shorter and longer than its sender asked.
@@ -220,10 +233,8 @@ class Options(RunOptions):
             poll_timeout=6 * self.claims_tick + 2 * self.wired_delay,
             poll_timeout_max=SECOND,
             copies=self.copies,
-            failover=self.failover,
             failover_timeout=100 * MS + 4 * self.wired_delay,
             isolation_timeout=max(300 * MS, 3 * self.heartbeat // 2),
-            lean_bytes=self.lean_bytes,
             send_window=self.send_window,
             out_of_order_max=self.out_of_order_max,
             nack_rows_max=self.nack_rows_max,
@@ -282,10 +293,11 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     require_one_of("scenario", scenario, SCENARIOS)
     source = Draw(Options, seed, overrides)
     is_failover = scenario in ("failover", "ttl")
+    is_upgrade = scenario == "upgrade"
     lifetimes = _draw_lifetimes(source) if scenario == "ttl" else {"expiring": 0.0}
     revocations = {"revocations_count": source.choice("revocations", 1, 2, 4)} if scenario == "revocations" else {}
     scenario = "topics" if revocations else scenario
-    scenario = source.choice("failover flavour", *FAILOVER_BASE_SCENARIOS) if is_failover else scenario
+    scenario = source.choice("failover flavour", *FAILOVER_BASE_SCENARIOS) if is_failover or is_upgrade else scenario
     flavour = source.choice("flavour", *BASE_SCENARIOS) if scenario in ("topics", "mixed-live") else scenario
     flavour = "group" if scenario == "composite" else flavour
     drawn = (
@@ -296,13 +308,13 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
         | _draw_clusters(scenario, source)
         | revocations
     )
-    return source.build(drawn | (_draw_failover(drawn, source) if is_failover else _NO_FAILOVER) | lifetimes)
+    is_failover = is_failover or (is_upgrade and source.choice("upgrade outage", False, False, True))
+    drawn |= _draw_failover(drawn, source) if is_failover else _NO_OUTAGE
+    return source.build(drawn | (_draw_upgrade(source) if is_upgrade else _NO_UPGRADE) | lifetimes)
 
 
-_NO_FAILOVER = {
-    "failover": False,
-    "failover_late": False,
-    "old_agents": 1.0,
+_NO_UPGRADE = {"tokenless": 0.0, "header_bytes": 0, "strips_for_all": False, "upgrades": False}
+_NO_OUTAGE = {
     "stops_count": 0,
     "new_devices": 0.0,
     "outage": "",
@@ -319,14 +331,23 @@ def _draw_lifetimes(source: Draw[Options]) -> dict[str, Any]:
     return {"expiring": pick("expiring", 0.2, 0.5, 1.0), "skew": pick("ttl skew", 0, 0, MS, 20 * MS), **fixed}
 
 
+def _draw_upgrade(source: Draw[Options]) -> dict[str, Any]:
+    """Draw the forms of old stores. Only a group that kept one copy made header-only entries."""
+    pick = source.choice
+    header_bytes = pick("header_bytes", 0, 0, 1, 100)
+    return {
+        "tokenless": pick("tokenless", 0.3, 0.6, 1.0, 1.0),
+        "header_bytes": header_bytes,
+        "strips_for_all": pick("strips_for_all", True, False),
+        "upgrades": pick("upgrades", True, False),
+        **({"copies": 1} if header_bytes else {}),
+    }
+
+
 def _draw_failover(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str, Any]:
     pick = source.choice
     return {
-        "failover": True,
-        "failover_late": pick("failover_late", False, False, False, True),
-        "stations": max(3, drawn["stations"]),
-        "copies": pick("failover copies", 2, 2, AUTO_COPIES, AUTO_COPIES, 1),
-        "old_agents": pick("old_agents", 0.0, 0.0, 0.3, 0.6),
+        "stations": max(2, drawn["stations"]),
         "stops_count": pick("stops", 0, 0, 2),
         "freezes_count": pick("failover freezes", 0, 2, 4),
         "partitions_count": pick("failover partitions", 0, 2, 6),
@@ -376,6 +397,7 @@ def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "crashes_count": effort * pick("crashes", 0, 1, 3, 6),
         "freezes_count": effort * pick("freezes", 0, 0, 2),
         "full_per_write": pick("full_per_write", 0.0, 0.0, 0.0, 0.01),
+        "fulls_count": effort * pick("fulls", 0, 0, 0, 2),
         "kills_count": effort * pick("kills", 0, 0, 2, 5),
         "kill_per_effect": pick("kill_per_effect", 0.0, 0.0, 0.005),
         "naps_count": effort * pick("naps", 0, 1, 4),
@@ -413,9 +435,7 @@ def _draw_operators(scenario: str, source: Draw[Options]) -> dict[str, Any]:
     pick = source.choice
     group = scenario == "group"
     return {
-        "copies": pick("copies", 1, 1, 2),
-        "lean_bytes": pick("lean_bytes", 0, 0, 1, 100),
-        "lean_blind": pick("lean_blind", True, False),
+        "copies": pick("copies", AUTO_COPIES, AUTO_COPIES, AUTO_COPIES, AUTO_COPIES, 2, 1),
         "added_count": pick("added", 0, 1, 1, 2, 3) if group else 0,
         "retired_count": pick("retired", 0, 0, 1, 1, 2) if group else 0,
         "lost_count": pick("lost", 0, 0, 1, 1, 2) if group else 0,

@@ -1,4 +1,4 @@
-"""Outages in a group with failover: a station is killed, frozen, cut off from its peers or stopped, or a link fails."""
+"""Outages: a station is killed, frozen, cut off from its peers or stopped, or a link fails."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from itertools import permutations
 from random import Random
 
-from roamcast.middleware.fifo_broadcast.peer_state import STATIONS_FOR_TWO_COPIES
 from roamcast.middleware.model.delivery_log import ORDER
 from roamcast.middleware.model.rows import PRESENCE, Kind
-from roamcast.middleware.model.settings import DAY, SECOND
+from roamcast.middleware.model.settings import AUTO_COPIES, DAY, SECOND
 from roamcast.middleware.simulator.engine.result import Violation
 from roamcast.middleware.simulator.nodes.clustered_station import ClusterStationNode
 from roamcast.middleware.simulator.nodes.host import HostNode
@@ -32,17 +31,21 @@ class Outage:
         self._begins_after = 0
 
     def unprepared(self, hosts: Sequence[HostNode]) -> list[str]:
-        """Describe what may still make a host wait: a station without failover or two copies, or a missing token."""
+        """Describe what may still make a host wait: a station that is down or keeps one copy, or a missing token."""
         stations = [self._group.stations[slot] for slot in self._group.slots]
-        if not all(station.core is not None and station.core.station.settings.failover for station in stations):
-            return ["a station is down or has not turned failover on"]
+        if not all(station.core is not None and not station.core.has_one_copy for station in stations):
+            return ["a station is down or keeps one copy"]
         if any(station.disk.state.rows for station in stations):
             return ["entries from the fault phase may have only one copy"]
-        return [f"{host.name} has no token" for host in hosts if host.offers_token and not host.disk.state.token.acked]
+        granted = filter(self._deployment.gets_token, hosts)
+        return [f"{host.name} has no token" for host in granted if not host.disk.state.token.acked]
 
     def is_survivable(self) -> bool:
         """Return whether the group has enough stations and copies to go on without any one station."""
-        return len(self._group.slots) >= STATIONS_FOR_TWO_COPIES and self._deployment.options.copies != 1
+        options = self._deployment.options
+        if len(self._group.slots) == 2:  # both stations of a pair that is cut in two keep their hosts
+            return options.copies == AUTO_COPIES and options.outage != "cut"
+        return len(self._group.slots) > 2 and options.copies != 1
 
     def choose_victim(self) -> int:
         """Choose the station and step its clock. Return the time that its hosts need to follow that clock."""

@@ -2,7 +2,7 @@
 
 1. Set-up: stations start and hosts are enrolled.
 2. Fault phase: hosts send and roam while the adversary injects faults.
-3. Outage phase, with failover: one station is out, and the hosts with a token must get everything meanwhile.
+3. Outage phase, in some scenarios: one station is out, and the hosts with a token must get everything meanwhile.
    A dead link may follow, which must not affect presence.
 4. Away phase: faults end and some hosts stay absent. All logs must drain nevertheless.
 5. Return phase: hosts come back. All pending messages must arrive, and then the links must become idle.
@@ -57,7 +57,7 @@ class Simulation(Run[Options]):
 
     def __init__(self, seed: int, options: Options, disk_faults: frozenset[str] = frozenset()) -> None:
         super().__init__(options)
-        self.group = Group(may_fail_over=options.failover)
+        self.group = Group()
         self.stations = self.group.stations
         self.hosts = self.group.hosts
         losses = Losses(self.group, options.copies) if options.lost_count else None
@@ -72,7 +72,7 @@ class Simulation(Run[Options]):
         self.checker.resends = self.deployment.resends
         self.checker.lives = self._lives
         if options.expiring:
-            self.checker.lifetimes = Lifetimes(lambda: self.world.now, self._is_current, *options.lifetime_errors())
+            self.checker.lifetimes = Lifetimes(lambda: self.world.now, *options.lifetime_errors())
         self.operators = Operators(seed, self.deployment, losses)
         self._seed = seed
         self._outages = 0
@@ -96,7 +96,7 @@ class Simulation(Run[Options]):
     def _finish(self, adversary: Adversary) -> None:
         """Run the phases that follow the fault phase."""
         self._heal()
-        if self.options.outage and self.options.failover:
+        if self.options.outage:
             self._outage(adversary)
         self._away()
         self._return()
@@ -134,6 +134,7 @@ class Simulation(Run[Options]):
         for station in self.stations.values():
             station.faults = self.deployment.station_faults()
             station.crash_in = None
+            station.set_can_store(True)
             if station.ended:
                 continue
             if station.up:
@@ -169,13 +170,13 @@ class Simulation(Run[Options]):
         self.advance_by(duration)
         outage.wake_sleepers()
         devices.start(hosts)
-        names = [host.name for host in hosts if host.offers_token]
+        names = [host.name for host in hosts if self.deployment.gets_token(host)]
         self._wait("stalled by an outage", OUTAGE_MAX, lambda: devices.waiting() or self._missing(names))
         self.checker.reset_missing()
         self._wait("online at a silent station", OUTAGE_MAX, outage.left_online)
         outage.end()
         self._outages += 1
-        if self.options.dead_link:
+        if self.options.dead_link and len(self.group.slots) > 2:  # a pair has no witness of the other station
             self._wait("logs do not drain", AWAY_MAX, lambda: outage.unprepared(hosts))
             link = DeadLink(stream(self._seed, "dead link"), self.deployment)
             self.advance_by(link.duration)
@@ -275,9 +276,6 @@ class Simulation(Run[Options]):
 
     # ---- conditions ----
 
-    def _is_current(self, name: str) -> bool:
-        return name in self.group.named and self.group.named[name].is_current
-
     def _lives(self, name: str) -> list[int]:
         number = self.group.named[name].number
         states = (station.disk.state.host_states.get(number) for station in self.stations.values())
@@ -319,7 +317,7 @@ class Simulation(Run[Options]):
             **{name: self.wired.counts.get(name, 0) for name in COUNTED_FRAMES},
             **(self._cluster_counts() if self.options.clusters else {}),
             **({"live": self.live.sent, "live-given": self.live.delivered} if self.options.live else {}),
-            **(self._failover_counts() if self.options.failover else {}),
+            **self._failover_counts(),
             "given-up": 0 if checker.losses is None else len(checker.losses.bodies),
         }
 
@@ -328,6 +326,7 @@ class Simulation(Run[Options]):
         return {
             "outages": self._outages,
             "failovers": sum(event.event == RESUMED and event.values[3] for event in events),
+            "one-copy": sum(event[1] == "notice" and event[4] == "one-copy" for event in self.trace.events),
             "duplicates": sum(event.event == DUPLICATE for event in events),
         }
 

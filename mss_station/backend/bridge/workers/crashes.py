@@ -1,6 +1,6 @@
 """Marks on the rows whose transaction did not commit, and counts of their further crashes.
 
-schema_2_workers.sql explains the method. Its released names call a marked row a suspect, and a crash a break.
+functions.sql explains the method. Its names call a marked row a suspect, and a crash a break.
 
 The workers of one process handle marked rows one at a time, so that a death is counted for the right row. A crash or
 failover of the database resets the counts, but not the attempts.
@@ -29,7 +29,7 @@ class Claimed(NamedTuple):
     """Whether the mark lasts only if this transaction commits."""
 
 
-class StoredCrashes:
+class Crashes:
     """The database's record, which all workers share and which outlives them."""
 
     def __init__(self, schema: str, is_fair: bool) -> None:
@@ -60,49 +60,3 @@ class StoredCrashes:
         The mark disappears only if this transaction commits. Otherwise the next worker counts another crash.
         """
         await driver.fetch(qualified("SELECT roamcast.acquit(%s::bigint)", self._schema), row.id)
-
-    def committed(self) -> None:
-        """Do nothing: the commit has already changed the marks in the database."""
-
-
-class RememberedCrashes:
-    """The same record in one worker's memory, for a schema of revision 1."""
-
-    def __init__(self, schema: str) -> None:
-        self._claim = qualified(f"SELECT {COLUMNS} FROM roamcast.claim(1)", schema)
-        self._crashes: dict[int, int] = {}
-        """The number of counted crashes of each marked row, by its id."""
-        self._uncounted: set[int] = set()
-        self._held: int | None = None
-        self._cleared: int | None = None
-
-    async def claim(self, driver: Driver) -> Claimed | None:
-        """Mark the row of the last claim unless that was committed, and claim the next row, if there is one."""
-        if self._held is not None:
-            self._crashes.setdefault(self._held, 0)
-        if self._cleared is not None:
-            self._uncounted.add(self._cleared)
-        self._held = self._cleared = None
-        if not (found := await driver.fetch(self._claim)):
-            return None
-        row = row_of(found[0])
-        self._held = row.id
-        return Claimed(row, row.id in self._crashes)
-
-    async def count_crash(self, driver: Driver, row: InboxRow) -> int:
-        """Return the number of crashes since `row` was marked if one of them is new, and otherwise 0."""
-        if row.id not in self._uncounted:
-            return 0
-        self._uncounted.remove(row.id)
-        self._crashes[row.id] += 1
-        return self._crashes[row.id]
-
-    async def clear_crash_mark(self, driver: Driver, row: InboxRow) -> None:
-        """Remove the mark of `row` if this transaction commits. Otherwise the next claim finds another crash."""
-        self._cleared = row.id
-
-    def committed(self) -> None:
-        """Note that the last claim was committed."""
-        if self._cleared is not None:
-            del self._crashes[self._cleared]
-        self._held = self._cleared = None

@@ -11,11 +11,10 @@ from contextlib import ExitStack, suppress
 from copy import copy
 from typing import Any, Final
 
-from roamcast.mss_station.backend.bridge.database import qualified
+from roamcast.mss_station.backend.bridge.database import MIGRATE, REVISION, qualified
 from roamcast.mss_station.backend.bridge.watchdog import Watchdog
 from roamcast.mss_station.backend.bridge.workers import sending
 from roamcast.mss_station.backend.bridge.workers.connectors import Connector
-from roamcast.mss_station.backend.bridge.workers.crashes import RememberedCrashes, StoredCrashes
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, driver_of
 from roamcast.mss_station.backend.bridge.workers.errors import Reconnect, WrongConnection
 from roamcast.mss_station.backend.bridge.workers.row import InboxRow
@@ -28,14 +27,9 @@ POOLED_POLL_S: Final = 0.05
 INSPECT_S: Final = 1.0
 BATCH_DEFAULT: Final = 10
 BATCH_MAX: Final = 10_000
-INSPECT: Final = """
-SELECT pg_backend_pid(), current_setting('transaction_read_only')::bool,
-    to_regproc('roamcast.claim_traced') IS NOT NULL, to_regproc('roamcast.claim_fair_traced') IS NOT NULL
-"""
-NOT_FAIR: Final = (
-    "fair=True needs revision 3 of the schema {}, which is older or missing; "
-    "run `mss-station bridge --migrate` of this release as the schema's owner"
-)
+INSPECT: Final = "SELECT pg_backend_pid(), current_setting('transaction_read_only')::bool"
+HAS_REVISION: Final = "SELECT to_regproc('roamcast.revision') IS NOT NULL"
+IS_CURRENT: Final = f"SELECT roamcast.revision() >= {REVISION}"
 
 _log = logging.getLogger("roamcast.bridge.worker")
 
@@ -64,7 +58,7 @@ class Loop:
         if batch not in (1, BATCH_DEFAULT):
             _log.info("batches_off: batch=%d has no effect; for more rows per second, run more workers", batch)
         self.is_stopping = False
-        self._inspect = qualified(INSPECT, schema)
+        qualified("", schema)  # refuse an invalid name at once
         self._timeout_s = timeout
         self._logged: str | None = None
         self._options = connector, handler, schema, attempts_max, fair
@@ -84,8 +78,7 @@ class Loop:
     async def run(self, raise_if_cancelled: Callable[[], None] = lambda: None) -> None:
         """Handle rows until `is_stopping`. Calls may overlap, and each has its own connection."""
         connector, handler, schema, attempts_max, fair = self._options
-        remembered = RememberedCrashes(schema)
-        job = Job(copy(connector), handler, schema, attempts_max, fair, remembered, raise_if_cancelled)
+        job = Job(copy(connector), handler, schema, attempts_max, fair, raise_if_cancelled)
         while not self.is_stopping:
             try:
                 await self._connect_and_serve(job)
@@ -128,28 +121,34 @@ class Loop:
     async def _serve(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
         transactions = Transactions(job, driver, watchdog)
         async with job.connector.transaction():
-            if is_direct := await self._inspect_server(job, driver, transactions):
+            is_direct = await _inspect_server(driver)
+            await _require_current_schema(driver, job.schema)
+            if is_direct:
                 await driver.listen(f"{job.schema}_inbox")
         inspected = time.monotonic()
         while not self.is_stopping:
             job.raise_if_cancelled()
             async with job.connector.transaction():
                 if time.monotonic() - inspected >= INSPECT_S:
-                    await self._inspect_server(job, driver, transactions)
+                    await _inspect_server(driver)
                     inspected = time.monotonic()
                 has_more = await transactions.work()
-            transactions.crashes.committed()
             self._logged, job.is_handling = None, False
             with watchdog.phase(expects_answer=False):
                 job.connector.after_commit()
                 await driver.wait(0 if has_more else POLL_S if is_direct else POOLED_POLL_S)
 
-    async def _inspect_server(self, job: Job, driver: Driver, transactions: Transactions) -> bool:
-        """Notice a demoted server or a migrated schema. Return whether the connection is direct, without a pooler."""
-        [(pid, is_read_only, stores_crashes, can_be_fair)] = await driver.fetch(self._inspect)
-        if is_read_only:  # `claim` would find no rows there, and so never fail
-            raise Reconnect("the server is read-only; list all servers, with target_session_attrs=read-write")
-        if job.is_fair and not can_be_fair:
-            raise Reconnect(NOT_FAIR.format(job.schema))
-        transactions.crashes = StoredCrashes(job.schema, job.is_fair) if stores_crashes else job.remembered
-        return bool(pid == driver.announced_pid())
+
+async def _inspect_server(driver: Driver) -> bool:
+    """Notice a demoted server. Return whether the connection is direct, without a pooler."""
+    [(pid, is_read_only)] = await driver.fetch(INSPECT)
+    if is_read_only:  # `claim` would find no rows there, and so never fail
+        raise Reconnect("the server is read-only; list all servers, with target_session_attrs=read-write")
+    return bool(pid == driver.announced_pid())
+
+
+async def _require_current_schema(driver: Driver, schema: str) -> None:
+    for query in (HAS_REVISION, IS_CURRENT):  # the second would fail in a schema of revision 1
+        [(is_met,)] = await driver.fetch(qualified(query, schema))
+        if not is_met:
+            raise Reconnect(f"the schema {schema} is missing or older than revision {REVISION}; {MIGRATE}")

@@ -26,7 +26,6 @@ INSERT: Final = """
 INSERT INTO roamcast.outbox (topic, body, in_reply_to, headers, retain, ttl, recipient{column})
 VALUES (%s, %s, %s, CAST(CAST(%s AS text) AS jsonb), %s, %s, %s{value}) RETURNING id
 """
-# It calls no function of the schema, so it works with every revision.
 INSERT_EACH: Final = """
 INSERT INTO roamcast.outbox (topic, body, in_reply_to, headers, retain, ttl, recipient{column})
 SELECT CAST(%s AS text), CAST(%s AS bytea), CAST(%s AS text), CAST(CAST(%s AS text) AS jsonb), CAST(%s AS boolean),

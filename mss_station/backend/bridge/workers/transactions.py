@@ -1,6 +1,6 @@
 """One transaction of a worker: claim a row, and handle or fail it.
 
-Fair workers share one queue of senders (schema_3.sql). A sender joins at the back when its first row arrives, when one
+Fair workers share one queue of senders (functions.sql). A sender joins at the back when its first row arrives, when one
 of its rows is claimed and more are waiting, and when the delay after a failure ends. A turn is one row, however long
 its handler takes. A row whose worker dies stays at the front until an attempt is counted. The queue uses the database's
 clock; if that is set back, senders that are between two turns wait that much longer.
@@ -22,7 +22,7 @@ import psycopg
 from roamcast.mss_station.backend.bridge.database import qualified
 from roamcast.mss_station.backend.bridge.watchdog import Watchdog
 from roamcast.mss_station.backend.bridge.workers.connectors import Connector
-from roamcast.mss_station.backend.bridge.workers.crashes import RememberedCrashes, StoredCrashes
+from roamcast.mss_station.backend.bridge.workers.crashes import Crashes
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, Rows
 from roamcast.mss_station.backend.bridge.workers.errors import ERROR_SWALLOWED, TRANSACTION_ENDED, Reconnect, sqlstate
 from roamcast.mss_station.backend.bridge.workers.guard import guarding
@@ -59,7 +59,6 @@ class Job:
     schema: str
     attempts_max: int
     is_fair: bool
-    remembered: RememberedCrashes
     raise_if_cancelled: Callable[[], None]
     """A handler or a driver may swallow a cancellation, or turn it into another error."""
     is_handling: bool = False
@@ -70,12 +69,12 @@ class Transactions:
     """The transactions of one connection."""
 
     def __init__(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
-        self.crashes: StoredCrashes | RememberedCrashes = job.remembered
+        self._crashes = Crashes(job.schema, job.is_fair)
         self._job, self._driver, self._watchdog = job, driver, watchdog
 
     async def work(self) -> bool:
         """Deal with one row in the open transaction, and return whether there was one."""
-        if (claimed := await self.crashes.claim(self._driver)) is None:
+        if (claimed := await self._crashes.claim(self._driver)) is None:
             return False
         if claimed.is_newly_marked:  # the mark must commit before the handler runs again
             await self._fetch(UNCLAIM, claimed.row.id)
@@ -87,10 +86,10 @@ class Transactions:
 
     async def _retry_crashed(self, row: InboxRow) -> None:
         """Count the row's last crash, or else handle it. A count must commit before the handler runs again."""
-        crashes = await self.crashes.count_crash(self._driver, row)
+        crashes = await self._crashes.count_crash(self._driver, row)
         if crashes >= CRASHES_MAX:
             if await self._fail(row, RuntimeError(WORKER_DIED)):
-                await self.crashes.clear_crash_mark(self._driver, row)
+                await self._crashes.clear_crash_mark(self._driver, row)
             return
         if crashes:
             _log.warning("row_interrupted: row %d: %s", row.id, WORKER_DIED)
@@ -100,7 +99,7 @@ class Transactions:
         # The row stays claimed meanwhile, so that free workers pass it over.
         with self._watchdog.phase(expects_answer=False):
             await self._fetch("SELECT pg_advisory_xact_lock(%s::bigint)", _PROCESS + os.getpid())
-        await self.crashes.clear_crash_mark(self._driver, row)
+        await self._crashes.clear_crash_mark(self._driver, row)
         await self._handle(row, has_crashed=True)
 
     async def _handle(self, row: InboxRow, has_crashed: bool) -> None:

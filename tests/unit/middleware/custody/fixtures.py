@@ -11,6 +11,10 @@ from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.custody.on_topics import configure
 
+with_and_without_token = pytest.mark.parametrize("tokenless", ["", "a"], ids=["token", "no token"])
+"""Runs a test a second time, with stations that grant host a no resume token."""
+without_token = pytest.mark.parametrize("tokenless", ["a"], ids=["no token"])
+
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
@@ -45,10 +49,10 @@ def mutant(request: pytest.FixtureRequest) -> str | None:
 
 
 @pytest.fixture
-def net(request: pytest.FixtureRequest, make_net: Any, mutant: str | None) -> Any:
-    """Three stations, or the slots and settings of the `rules` marker."""
+def net(request: pytest.FixtureRequest, make_net: Any, mutant: str | None, tokenless: str) -> Any:
+    """Three stations, or the slots and options of the `rules` marker."""
     marker = request.node.get_closest_marker("rules")
-    settings = dict(marker.kwargs) if marker is not None else {}
+    settings = {"tokenless": tokenless} | (marker.kwargs if marker is not None else {})
     settings.pop("survivors", None)
     return make_net(*settings.pop("slots", (1, 2, 3)), mutants=() if mutant is None else (mutant,), **settings)
 

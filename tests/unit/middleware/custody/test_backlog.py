@@ -40,6 +40,7 @@ def broadcast(net, host, bodies: list[bytes]) -> None:
     frames = [Data(host.last_epoch, host.own + i, host.received_to, None, body) for i, body in enumerate(bodies, 1)]
     host.own += len(bodies)
     net.tick(host.last, *(lambda core, f=frame: core.receive_host(host.channel, host.number, f) for frame in frames))
+    net.deliver()
     catch_up(host)
     net.deliver()
 

@@ -75,10 +75,10 @@ def scenario(net) -> bool:
     revive(net)
     for host in (a, b):
         attach(net, host, 1)
-    net.run(60 * SECOND)
+    net.run(15 * SECOND)
     for host in (a, b):
         attach(net, host, 1)
-    net.run(30 * SECOND)
+    net.run(15 * SECOND)
     assert a.got == [b"1", b"2", b"3", b"4"]
     assert b.got == [b"1", b"3", b"4", b"5"]
     for host in (a, b):
@@ -128,12 +128,13 @@ def test_membership_changes_atomically_with_the_position_of_its_entry(make_net):
                 assert [type(write) for write in effect.writes] in ([PlaceRow], [PlaceRow, PutHost, PutHostState])
                 row = net.disks[target].rows[effect.writes[0].slot, effect.writes[0].n]
                 assert (len(effect.writes) == 3) == (row.kind in (Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE))
+    net.deliver()
     assert newest(net, a) == [a.incarnation] * 2
 
 
 def test_a_join_survives_a_crash_before_any_effect(make_net):
     """The host tries again after each crash, and ends with one record and every message once."""
-    for n in range(40):
+    for n in range(60):
         net = make_net(1, 2)
         a, w = net.enrol("a"), net.enrol("w", 2)
         for host, slot in ((a, 1), (w, 2)):
@@ -152,14 +153,15 @@ def test_a_join_survives_a_crash_before_any_effect(make_net):
                 net.start(1)
         alive, net.crash_after = bool(net.crash_after), {}
         w.write(b"2")
-        a.attach(1)
-        a.ack()
+        attach(net, a, 1)
         net.run(30 * SECOND)
         a.attach(1)
         a.ack()
         assert [body for body in a.got if body in (b"1", b"2")] == [b"1", b"2"]
         assert newest(net, a) == [a.incarnation] * 2
         assert [record.host_id for slot in (1, 2) for record in net.records(slot, a)] == [a.host_id]
+        if alive:
+            break
     assert alive, "every effect was covered"
 
 
@@ -180,7 +182,7 @@ def test_a_crash_before_the_move_is_published_leaves_no_record_at_the_former_sta
         net.run(20 * SECOND)
         net.crash_after.clear()
         net.restart(2)
-        net.run(300 * SECOND)
+        net.run(40 * SECOND)
         assert net.rows == 0, dies_after
         assert net.records(1, a) == []
         assert net.spooled(2, a) == [b"x"]

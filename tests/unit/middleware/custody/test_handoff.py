@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from roamcast.middleware.model.host_frames import Ack, Hello, Msg, Stale, Welcome
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ack, Hello, Msg, Stale, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch, HandoffNack, HandoffReq, State
+from tests.unit.middleware.custody.fixtures import with_and_without_token
 
 
+@with_and_without_token
 def test_clean_handoff_is_two_frames(net, pair):
     """HANDOFF_REQ and STATE pass between the two stations. The log then ends the former station's record."""
     a, b = pair
-    b.send(b"one")
+    b.write(b"one")
     a.ack()
     net.run(1_000_000)
     net.sent.clear()
@@ -55,20 +59,24 @@ def test_an_unconfirmed_move_keeps_what_the_host_has_not_acknowledged(net, pair)
     assert a.got == [b"m1", b"m2"]
 
 
+@with_and_without_token
 def test_a_partial_acknowledgement_after_a_move_keeps_the_rest(net, pair):
     a, b = pair
-    a.misses = (Msg,)
+    a.cut()
     b.write(b"m1", b"m2")
-    a.misses = ()
     a.attach(2)
-    a.cursor = next(position for frame in a.frames(Msg) for position, _ in frame.entries)
-    a.transmit(Ack(a.last_epoch, a.cursor))
+    a.cursor, first = a.frames(Msg)[0].entries[0]
+    if a.token is not None:
+        a.token = replace(a.token, acked=(0, first.n))
+    a.transmit(Ack(a.last_epoch, a.cursor, () if a.token is None else a.token.acked))
     net.run(30 * SECOND)
     assert [net.spooled(slot, a) for slot in net.slots] == [[b"m2"]] * 3
+    a.restart()
     a.attach(3)
     assert a.entries() == [b"m2"]
 
 
+@with_and_without_token
 @pytest.mark.rules()
 def test_a_chain_of_moves_leaves_one_record(net, pair):
     """The host leaves the second station before that has published its session."""
@@ -169,12 +177,14 @@ def test_the_closed_session_is_durable_before_state(net, pair):
     assert [len(net.records(slot, a)) for slot in (1, 2)] == [0, 1]
 
 
+@with_and_without_token
 def test_a_repeated_request_gets_the_same_position(net, pair):
     """STATE is lost, and the former station restarts before the request is repeated."""
     a, b = pair
     b.write(b"m1")
     a.ack()
     b.write(b"m2")
+    a.restart()
     net.lose = lambda source, target, frame: isinstance(frame, State)
     a.hello(2)
     net.deliver()
@@ -215,6 +225,7 @@ def test_a_published_session_ends_only_older_records(net, pair):
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [1, 0, 0]
 
 
+@with_and_without_token
 @pytest.mark.rules()
 def test_there_and_back_within_one_round_trip(net, pair):
     """A -> B -> A and A -> B -> C before any answer end with one record and every message once."""
@@ -235,6 +246,7 @@ def test_there_and_back_within_one_round_trip(net, pair):
     assert [len(net.records(slot, a)) for slot in (1, 2, 3)] == [0, 0, 1]
 
 
+@with_and_without_token
 @pytest.mark.rules()
 def test_a_second_attempt_at_the_same_station(net, pair):
     """The first WELCOME was lost, so the second HELLO names the older session, whose vector is still stored."""
@@ -257,7 +269,7 @@ def test_a_second_attempt_at_the_same_station(net, pair):
 def test_a_late_hello_of_an_abandoned_attempt(net, pair):
     """It arrives after the host has been elsewhere and has returned. The current session is unaffected."""
     a, b = pair
-    late = Hello((1, 0), a.name, a.incarnation, False, 2, 1, 1, a.cursor, 1, 240)
+    late = Hello(PROTOCOL_VERSION, a.name, a.incarnation, False, 2, 1, 1, a.cursor, 1, 240)
     a.epoch = 2
     a.arrive(2)
     a.arrive(1)

@@ -19,6 +19,7 @@ from roamcast.middleware.model.host_frames import (
     Pong,
     Refused,
     Reset,
+    ResumeToken,
     Stale,
     Uack,
     Welcome,
@@ -37,9 +38,8 @@ def pair(make_net):
     a, b = net.enrol("a"), net.enrol("b")
     a.arrive(1)
     b.arrive(1)
-    b.send(b"m")
+    b.write(b"m")
     a.ack()
-    b.ack()
     net.run(2 * SECOND)
     assert a.got == [b"m"]
     return net, a, b
@@ -47,7 +47,7 @@ def pair(make_net):
 
 def untouched(net, a, b) -> None:
     """Check that the host still attaches and its stream continues."""
-    b.send(b"next")
+    b.write(b"next")
     a.attach(1)
     a.ack()
     assert a.got == [b"m", b"next"]
@@ -59,6 +59,8 @@ def untouched(net, a, b) -> None:
     ("changes", "code"),
     [
         ({"cursor": HUGE}, "bad-claim"),
+        ({"last_epoch": 0}, "bad-claim"),  # a token without a session
+        ({"token": ResumeToken((0, HUGE), (0, HUGE), (0, HUGE))}, "bad-claim"),
         ({"epoch": HUGE}, "bad-hello"),
         ({"incarnation": 0}, "bad-hello"),
         ({"last": 9}, "bad-last"),
@@ -87,9 +89,11 @@ def test_a_cursor_beyond_the_log_raises_an_alarm(pair):
     assert net.rejected() == ["host-knows-more"]
 
 
-@pytest.mark.parametrize("changes", [{"cursor": -HUGE}, {"last_epoch": 77}, {"last_epoch": 0}], ids=str)
+@pytest.mark.parametrize(
+    "changes", [{"cursor": -HUGE}, {"last_epoch": 77, "token": None}, {"last_epoch": 0, "token": None}], ids=str
+)
 def test_a_host_whose_state_has_rolled_back_is_reset(pair, changes):
-    """Its cursor is below the acknowledged one, or it names a session that never existed."""
+    """Its cursor is below the acknowledged one, or it has no token and names a session that never existed."""
     net, a, b = pair
     assert a.hello(1, **changes) == [Reset(a.epoch)]
     untouched(net, a, b)
@@ -105,7 +109,7 @@ def test_an_old_epoch_is_answered_with_the_highest(pair):
 def test_an_epoch_may_increase_only_by_a_bounded_amount(pair):
     _net, a, _ = pair
     a.epoch = 1 << 32
-    assert isinstance(a.hello(1)[0], Welcome)
+    assert a.attach(1).epoch == (1 << 32) + 1
     a.epoch += (1 << 32) + 1
     assert isinstance(a.hello(1)[0], Refused)
 
@@ -141,9 +145,10 @@ def test_data_beyond_the_next_number_is_answered_but_not_accepted(pair):
 def test_a_body_beyond_the_limit_is_refused_and_blocks_nothing(pair):
     net, a, b = pair
     a.send(bytes(net.settings.message_bytes_max + 1))
+    net.deliver()
     assert a.got[-1] == b"refused" and not a.outbox and not a.frames(Refused)
     assert a.entries()[-1] == b"message body is too large: 262145 bytes; settings/message-bytes-max is 262144"
-    a.send(b"small")
+    a.write(b"small")
     assert b.got == [b"m", b"small"]
 
 
@@ -212,7 +217,7 @@ def test_a_refusal_counts_only_from_the_former_station(make_net):
 
 def test_the_answer_to_an_older_attempt_is_ignored(make_net):
     """STATE and spool parts count only for the pending attempt, and only from the station that it named."""
-    net = make_net(1, 2, 3, failover=True)
+    net = make_net(1, 2, 3, tokenless="a")
     a, w = net.enrol("a"), net.enrol("w")
     a.arrive(1)
     w.arrive(1)

@@ -54,7 +54,9 @@ def test_binding_survives_a_crash_before_the_welcome(make_net):
         net.crash_after = {}
         if 1 not in net.cores:
             net.start(1)
-        assert not c.attach(1).gap
+        c.hello(1)
+        net.run(2 * SECOND)  # the BIND entry may still need its second copy
+        assert not c.last_frame(Welcome).gap
         c.ack()
         net.run(2 * SECOND)
         assert newest(net, c) == [c.incarnation] * 2
@@ -76,6 +78,7 @@ def test_a_join_at_the_station_of_the_older_incarnation(trio):
     assert not a.attach(1).gap
     assert a.got == [], "no MSG before the join is confirmed"
     a.ack()
+    net.deliver()
     a.ack()
     assert a.got == [b"2"]
     net.run(60 * SECOND)
@@ -251,12 +254,12 @@ def test_a_known_incarnation_without_a_record_is_reset(trio):
     net, a, _ = trio()
     a.arrive(2)
     net.run(5 * SECOND)
-    assert a.hello(1, last_epoch=0, last=1, cursor=0) == [Reset(a.epoch)]
+    assert a.hello(1, last_epoch=0, last=1, cursor=0, token=None) == [Reset(a.epoch)]
 
 
 def test_an_older_incarnation_that_is_confirmed_late_does_not_end_the_newer(make_net):
     """The newer JOIN entry awaits its second copy, so the name is still bound to an incarnation before both."""
-    net = make_net(1, 2, copies=2)
+    net = make_net(1, 2)
     a = net.enrol("a")
     a.arrive(1)
     net.run(2 * SECOND)

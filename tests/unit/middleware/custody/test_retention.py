@@ -13,15 +13,15 @@ from roamcast.middleware.simulator.engine.items import decode_item
 pytestmark = pytest.mark.full
 
 HOUR = 3_600 * SECOND
-SLOW = {"heartbeat": 600 * SECOND, "down_after": 1_800 * SECOND, "away_max": 10 * HOUR}
+SLOW = {"heartbeat": HOUR // 6, "down_after": HOUR // 2, "failover_timeout": HOUR // 6, "away_max": 10 * HOUR}
+"""Settings under which idle hours take few ticks."""
 
 
 def write(w, body: bytes = b"-", to: str | None = "w") -> None:
     """Send a message, by default to w itself, and let all resulting collections finish."""
     if w.channel in w.net.closed:
         w.arrive(1)
-    w.send(body, to)
-    w.ack()
+    w.write(body, to=to)
     w.net.run(12 * SECOND)
 
 
@@ -54,6 +54,7 @@ def test_a_station_that_is_down_holds_back_collection_and_is_named(duo):
     net, a, w = duo()
     net.crash(2)
     w.send(b"m", None)
+    net.wait_for_one_copy(1)
     a.ack()
     w.ack()
     net.run(60 * SECOND)
@@ -69,9 +70,8 @@ def test_a_large_log_is_collected_by_its_size(duo):
     net, a, w = duo(collect_rows=50, collect_interval=1_000 * SECOND)
     most = 0
     for i in range(300):
-        w.send(b"m", None)
+        w.write(b"m")
         a.ack()
-        w.ack()
         if i % 10 == 0:
             net.run(50_000)
         most = max(most, *[len(disk.rows) for disk in net.disks.values()])
@@ -196,6 +196,7 @@ def test_a_sequence_number_outlives_its_log_entry(net, pair):
     a, b = pair
     a.misses = (Uack,)
     a.send(b"x", "b")
+    net.deliver()
     b.ack()
     net.run(20 * SECOND)
     assert not net.rows and not net.backlog(1)
@@ -203,4 +204,5 @@ def test_a_sequence_number_outlives_its_log_entry(net, pair):
     b.attach(1)
     assert a.attach(1).last_number == 1
     a.transmit(Data(a.last_epoch, 1, a.received_to, "b", b"x"))
+    net.deliver()
     assert b.got == [b"x"]

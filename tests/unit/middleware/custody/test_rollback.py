@@ -33,12 +33,26 @@ def evidence(net):
     return [(notice.fields["host"], notice.fields["knows"]) for notice in notices]
 
 
+def claim(host):
+    """Send a HELLO without a proof, and return the answers."""
+    return host.hello(1, proof=b"")
+
+
+def test_a_proof_stops_a_store_that_stayed_in_place(lone):
+    net, a, _ = lone
+    copy = copy_state(net.disks[1])
+    a.write(b"m", to="b")
+    roll_back(net, copy, is_copied=False)
+    assert a.hello(1) == []
+    assert [host for host, _ in evidence(net)] == ["a"]
+
+
 def test_a_later_session(lone):
     net, a, _ = lone
     copy = copy_state(net.disks[1])
     a.arrive(1)
     roll_back(net, copy)
-    assert a.hello(1) == []
+    assert claim(a) == []
     assert evidence(net) == [("a", "had a session")]
 
 
@@ -47,7 +61,7 @@ def test_a_receipt_from_the_same_session(lone):
     copy = copy_state(net.disks[1])
     a.send(b"m", to="b")
     roll_back(net, copy)
-    assert a.hello(1) == []
+    assert claim(a) == []
     assert evidence(net) == [("a", "receipts for messages")]
 
 
@@ -60,21 +74,23 @@ def test_a_position_that_other_messages_have_filled_since(lone):
     roll_back(net, copy)
     c.arrive(1)
     c.write(b"1", b"2", b"3")
-    assert b.hello(1) == []
+    assert claim(b) == []
     assert evidence(net) == [("b", "received messages")]
 
 
-@pytest.mark.parametrize("was_copied", [False, True])
-def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_copied):
-    net = make_net(1)
+@pytest.mark.parametrize(
+    ("was_copied", "tokenless", "answers"),
+    [(True, "", []), (True, "a", []), (False, "", [Refused]), (False, "a", [Reset])],
+)
+def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_copied, tokenless, answers):
+    """Otherwise the state may be that of another group. Its token then covers entries that do not exist here."""
+    net = make_net(1, tokenless=tokenless)
     a = net.enrol("a")
     copy = copy_state(net.disks[1])
     a.arrive(1)
     roll_back(net, copy, is_copied=was_copied)
-    answers = a.hello(1)
-    net.deliver()
+    assert [type(answer) for answer in claim(a)] == answers
     assert evidence(net) == ([("a", "had a session")] if was_copied else [])
-    assert bool(a.frames(Reset)) is not was_copied, answers
 
 
 def test_claims_without_a_proof_stop_no_store_that_stayed_in_place(lone):
@@ -84,7 +100,7 @@ def test_claims_without_a_proof_stop_no_store_that_stayed_in_place(lone):
     b.arrive(1)
     roll_back(net, copy, is_copied=False)
     for host in (a, b, a, b):
-        (answer,) = host.hello(1)
+        (answer,) = claim(host)
         assert (answer.code, evidence(net)) == ("bad-claim", [])
 
 
@@ -93,9 +109,9 @@ def test_a_claim_that_nothing_confirms_ends_in_a_reset(lone):
     copy = copy_state(net.disks[1])
     a.arrive(1)
     roll_back(net, copy, is_copied=False)
-    a.hello(1)
+    claim(a)
     net.run(CLAIM_TIMEOUT)
-    (answer,) = a.hello(1)
+    (answer,) = claim(a)
     assert isinstance(answer, Reset) and evidence(net) == []
 
 
@@ -116,7 +132,8 @@ def test_a_host_that_has_been_served_cannot_stop_the_station(lone):
     a.arrive(1)
     (answer,) = a.hello(1, cursor=1 << 40)
     assert isinstance(answer, Refused)
-    a.hello(1, epoch=100, last_epoch=99)
+    a.epoch = 99
+    a.hello(1, last_epoch=99)
     assert evidence(net) == []
 
 

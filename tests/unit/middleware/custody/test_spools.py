@@ -26,14 +26,13 @@ def test_a_host_moves_after_the_entries_that_it_skipped_are_deleted(net, pair):
 def test_entries_for_other_hosts_hold_nothing_back(net, pair):
     """An attached host passes direct messages to others without acknowledging anything."""
     a, b = pair
-    b.send(b"to myself", to="b")
-    b.ack()
+    b.write(b"to myself", to="b")
     net.run(12 * SECOND)
     assert not net.rows and not net.backlog(1)
     assert a.got == []
 
 
-@pytest.mark.rules("claim_c_old", failover=True)
+@pytest.mark.rules("claim_c_old", tokenless="a")
 def test_a_cursor_of_an_older_session_is_ignored(net, pair):
     """That cursor is above every spool position of the current session."""
     a, b = pair
@@ -88,8 +87,7 @@ def test_an_absent_host_holds_no_log(net, pair):
     a.cut()
     b.write(b"m1")
     b.send(b"for a", to="a")
-    b.send(b"for b", to="b")
-    b.ack()
+    b.write(b"for b", to="b")
     net.run(30 * SECOND)
     assert not net.rows
     assert net.spooled(1, a) == [b"m1", b"for a"] and not net.spooled(1, b)
@@ -128,7 +126,7 @@ def test_entries_that_move_to_the_backlog_in_their_own_tick_are_sent(net):
     assert a.got == [b"m1", b"m2", b"m3", b"m4"]
 
 
-@pytest.mark.rules(failover=True, spool_part_bytes=1_000, spool_parts_per_answer=2)
+@pytest.mark.rules(tokenless="a", spool_part_bytes=1_000, spool_parts_per_answer=2)
 def test_a_spool_moves_with_its_host(net, pair):
     """Some parts are lost at first. The order is preserved, and the former station deletes the spool."""
     a, b = pair
@@ -167,7 +165,7 @@ def test_a_host_that_is_ahead_of_the_new_station_gets_nothing_twice(net, pair):
     assert a.got == [b"early", b"late"]
 
 
-@pytest.mark.rules(failover=True)
+@pytest.mark.rules(tokenless="a")
 def test_a_host_gets_wait_at_once_while_its_spool_is_transferred(net, pair):
     """Otherwise it would try another station, and the transferred parts would be wasted."""
     a, b = pair
@@ -182,7 +180,7 @@ def test_a_host_gets_wait_at_once_while_its_spool_is_transferred(net, pair):
     assert a.entries() == [b"x"]
 
 
-@pytest.mark.rules("order_anew", failover=True)
+@pytest.mark.rules("order_anew", tokenless="a")
 def test_messages_in_flight_keep_their_order_across_a_move(net, pair):
     """The two stations have delivered concurrent messages in opposite orders, and the host has no token."""
     a, b = pair
@@ -191,6 +189,6 @@ def test_messages_in_flight_keep_their_order_across_a_move(net, pair):
     b.send(b"at 1")
     c.send(b"at 2")
     net.deliver()
-    assert a.got == c.got[::-1] == [b"at 1", b"at 2"]
+    assert a.got == c.got[::-1] == [b"at 2", b"at 1"]  # a station's own entry waits for its second copy
     a.attach(2)
     assert a.entries() == a.got

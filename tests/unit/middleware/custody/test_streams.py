@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_3,
-    VERSION_1_4,
     Data,
     DataRun,
     LinkOptions,
@@ -17,6 +15,7 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
+from tests.unit.middleware.custody.fixtures import with_and_without_token
 
 
 @pytest.mark.rules("no_acked")
@@ -39,12 +38,14 @@ def test_late_data_of_the_old_session(net, pair):
     a.own, a.outbox[1] = 1, (None, b"x")
     a.arrive(2)
     net.tick(1, lambda core: core.receive_host(old, a.number, Data(e, 1, c, None, b"x")))
+    net.deliver()
     assert b.got == [], "the old session is closed"
     a.resend()
     net.deliver()
     assert b.got == [b"x"]
 
 
+@with_and_without_token
 @pytest.mark.rules()
 def test_a_lost_uack_before_a_handoff(net, pair):
     """The new station knows the host's last sequence number from the log."""
@@ -58,14 +59,15 @@ def test_a_lost_uack_before_a_handoff(net, pair):
     assert b.got == [b"x"]
 
 
-@pytest.mark.rules("no_sent", "past_not_awaited")
+@with_and_without_token
+@pytest.mark.rules("past_not_awaited")
 def test_messages_received_elsewhere_come_first(net, pair):
     """A message that a host sends at the new station follows those that it received at the former one."""
     a, b = pair
-    c = net.enrol("c", 3)
-    c.arrive(3)
+    c = net.enrol("c", 2)
+    c.arrive(2)
     net.run(6 * SECOND)
-    net.hold = lambda source, target, frame: source == 1 and isinstance(frame, DataBatch)
+    net.hold = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch)
     b.write(b"first")
     assert a.got == [b"first"]
     a.hello(2)
@@ -77,15 +79,16 @@ def test_messages_received_elsewhere_come_first(net, pair):
     assert c.got == [b"first", b"second"]
 
 
+@with_and_without_token
 @pytest.mark.rules("no_sent")
 def test_the_causal_past_of_a_host_survives_a_crash(net, pair):
-    """Both stations crash while the host waits for its past to arrive."""
-    a, b = pair
+    """Both stations crash while the host waits for its own message, which only STATE names, to arrive."""
+    a, _ = pair
     c = net.enrol("c", 3)
     c.arrive(3)
     net.run(6 * SECOND)
-    net.hold = lambda source, target, frame: source == 1 and isinstance(frame, DataBatch)
-    b.write(b"first")
+    net.hold = lambda source, target, frame: target == 2 and isinstance(frame, DataBatch)
+    a.write(b"first", to="c")
     a.hello(2)
     net.deliver()
     net.restart(1)
@@ -141,6 +144,7 @@ def test_a_direct_message_goes_beside_the_shared_frame(net, pair):
         lambda core: core.receive_host(channel, b.number, Data(b.last_epoch, 1, c, "a", b"mail")),
         lambda core: core.receive_host(channel, b.number, Data(b.last_epoch, 2, c, None, b"all")),
     )
+    net.deliver()
     assert a.got == [b"mail", b"all"]
     assert b.got == [b"all"]
     b.ack()
@@ -152,10 +156,10 @@ def test_a_direct_message_goes_beside_the_shared_frame(net, pair):
 @pytest.mark.rules()
 def test_a_run_that_overlaps_stored_messages_adds_only_the_new_ones(net, pair):
     a, b = pair
-    a.send(b"1", "b")
-    answers = a.transmit(DataRun(a.last_epoch, 1, a.received_to, "b", (b"1", b"2", b"3")))
+    a.write(b"1", to="b")
+    a.transmit(DataRun(a.last_epoch, 1, a.received_to, "b", (b"1", b"2", b"3")))
     net.deliver()
-    assert [(type(frame), frame.last_number) for frame in answers] == [(Uack, 3)]
+    assert [frame.last_number for frame in a.frames(Uack)] == [1, 1, 3]
     assert b.got == [b"1", b"2", b"3"]
 
 
@@ -168,8 +172,7 @@ def test_a_run_after_a_gap_is_not_stored(net, pair):
     assert b.got == []
 
 
-@pytest.mark.parametrize(("version", "runs"), [(VERSION_1_3, False), (VERSION_1_4, True)])
-def test_runs_are_accepted_only_if_offered(pair, version, runs):
+def test_a_session_has_the_features_that_agents_look_for(pair):
     a, _ = pair
-    a.attach(1, version=version)
-    assert a.last_frame(LinkOptions).runs is runs
+    welcome, options = a.attach(1), a.last_frame(LinkOptions)
+    assert (options.runs, options.properties, welcome.lifetimes, welcome.grant is not None) == (True,) * 4

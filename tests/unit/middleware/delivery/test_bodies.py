@@ -1,22 +1,24 @@
-"""Header-only entries: a station pulls a body that it needs, and only the addressee's stream waits for it."""
+"""Header-only entries: a station pulls a body that it needs, and only the addressee's stream waits for it.
+
+Only stores have such entries, so the network of these tests strips the bodies.
+"""
 
 from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.host_frames import Msg
-from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import Body, Claims, DataBatch, Pull
+from roamcast.middleware.model.settings import AUTO_COPIES, MS, SECOND
+from roamcast.middleware.model.station_frames import Body, DataBatch, Pull
 from tests.unit.middleware.delivery.stored import backlog, header_only, kept, whole
 
 LARGE = b"x" * 400
-HEADER_ONLY = {"lean_bytes": 300}
+HEADER_ONLY = {"bodies_to": {2}}
 
 
 @pytest.fixture
 def far(net):
-    """Host w sends at station 1. Host b last sent at station 2, and has moved to station 3 unnoticed."""
+    """Host w sends at station 1. Host b has moved from station 2, which gets the bodies, to station 3."""
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
@@ -26,89 +28,6 @@ def far(net):
     b.arrive(3)
     net.run(12 * SECOND)
     return w, b
-
-
-# ---- placement ----
-
-
-@pytest.mark.rules(**HEADER_ONLY)
-def test_a_body_goes_to_the_station_where_the_addressee_last_sent(net):
-    w, b = net.enrol("w"), net.enrol("b", home=2)
-    w.arrive(1)
-    b.arrive(2)
-    net.run(SECOND)
-    b.misses = (object,)  # b acknowledges nothing, so the entries stay
-    w.send(LARGE, "b")
-    w.send(b"small", "b")
-    net.deliver()
-    assert header_only(net, 2) == []
-    assert len(header_only(net, 3)) == 1
-    small, large = sorted(net.disks[3].rows.values(), key=lambda row: row.size)[-2:]
-    assert (small.lean, large.lean, large.item) == (False, True, None)
-    assert large.size == len(net.disks[1].rows[large.id].item)
-    assert net.frames(Pull) == []
-
-
-@pytest.mark.rules(**HEADER_ONLY)
-def test_a_station_that_pulls_a_body_gets_the_next_one_directly(net, far):
-    w, b = far
-    net.sent.clear()
-    w.send(LARGE, "b")
-    net.deliver()
-    assert [frame.numbers for frame in net.frames(Pull)] == [(net.disks[1].streams[1].stored,)]
-    w.send(LARGE + b"2", "b")
-    net.deliver()
-    assert len(net.frames(Pull)) == 1
-    assert b.entries()[-2:] == [LARGE, LARGE + b"2"]
-
-
-@pytest.mark.rules(**HEADER_ONLY)
-def test_after_a_handoff_its_former_station_knows_where_the_host_is(net):
-    a, b = net.enrol("a"), net.enrol("b")
-    a.arrive(1)
-    b.arrive(1)
-    b.arrive(2)
-    net.run(SECOND)
-    a.send(LARGE, "b")
-    net.deliver()
-    assert b.entries() == [LARGE]
-    assert net.frames(Pull) == []
-
-
-@pytest.mark.rules(lean_bytes=300, copies=2)
-def test_with_two_copies_every_station_gets_the_body(net):
-    """A header is no copy of a message."""
-    w, b = net.enrol("w"), net.enrol("b", home=2)
-    for host, slot in ((w, 1), (b, 2)):
-        host.attach(slot)
-        net.run(2 * SECOND)
-        host.ack()
-    net.run(2 * SECOND)
-    w.send(LARGE, "b")
-    net.run(SECOND)
-    assert [header_only(net, slot) for slot in net.slots] == [[], [], []]
-    assert b.entries() == [LARGE]
-
-
-@pytest.mark.rules(**HEADER_ONLY)
-def test_a_broadcast_goes_complete_to_all_stations(net, far):
-    w, _ = far
-    w.send(LARGE)
-    net.deliver()
-    assert [header_only(net, slot) for slot in net.slots] == [[], [], []]
-
-
-@pytest.mark.rules(**HEADER_ONLY)
-def test_a_restarted_station_sends_a_body_to_the_station_of_the_last_published_session(net, far):
-    w, b = far
-    net.run(30 * SECOND)
-    assert net.rows == 0
-    net.restart(1)
-    w.arrive(1)
-    w.send(LARGE, "b")
-    net.deliver()
-    assert [len(header_only(net, slot)) for slot in net.slots] == [0, 1, 0]
-    assert (b.entries(), net.frames(Pull)) == ([LARGE], [])
 
 
 # ---- pulling ----
@@ -189,7 +108,7 @@ def test_several_bodies_come_in_one_frame_and_no_frame_is_too_large(net, far):
     assert b.entries() == [LARGE + b"%d" % i for i in range(10)]
 
 
-@pytest.mark.rules(lean_bytes=300, nack_bytes_max=1_000)
+@pytest.mark.rules(nack_bytes_max=1_000, **HEADER_ONLY)
 def test_a_truncated_answer_is_completed_by_another_pull(net, far):
     w, b = far
     for i in range(10):
@@ -199,7 +118,7 @@ def test_a_truncated_answer_is_completed_by_another_pull(net, far):
     assert max(sum(len(body.item) for body in frame.bodies) for frame in net.frames(Body)) <= 1_000
 
 
-@pytest.mark.rules(lean_bytes=300, window_entries=4)
+@pytest.mark.rules(window_entries=4, **HEADER_ONLY)
 def test_a_full_window_causes_no_pull(net, far):
     w, b = far
     for i in range(9):
@@ -231,6 +150,7 @@ def test_a_restart_preserves_which_entries_have_bodies(net, far):
     assert core.station.table.header_only_total == len(before[0])
     assert core.status()["lean_rows"] == len(before[0])
     net.lose = lambda *flight: False
+    b.restart()
     b.attach(3)
     net.run(SECOND)
     assert b.entries() == [LARGE, LARGE + b"2"]
@@ -242,9 +162,7 @@ def test_a_restart_preserves_which_entries_have_bodies(net, far):
 def test_a_stream_from_the_backlog_waits_for_a_body_in_the_backlog_of_another_station(net, far):
     w, b = far
     b.cut()
-    for body in (b"before", LARGE, b"after"):
-        w.send(body, "b")
-    w.ack()
+    w.write(b"before", LARGE, b"after", to="b")
     net.run(40 * SECOND)
     assert (net.rows, net.frames(Pull)) == (0, [])
     assert backlog(net, 1) == [b"before", LARGE, b"after"]
@@ -274,6 +192,7 @@ def test_a_body_is_stored_if_its_entry_has_moved_to_the_backlog_since_the_pull(n
     net.crash(1)
     net.crash(2)
     net.restart(3)
+    b.restart()
     b.attach(3)
     assert b.entries() == [LARGE]
 
@@ -298,8 +217,7 @@ def test_all_stations_keep_an_entry_while_its_addressee_waits_for_the_body(net):
     w.arrive(1)
     b.arrive(2)
     b.misses = (Msg,)
-    w.send(LARGE, "b")
-    w.ack()
+    w.write(LARGE, to="b")
     net.run(12 * SECOND)
     (ident,) = header_only(net, 3)
     net.hold = lambda source, target, frame: isinstance(frame, Body)
@@ -320,8 +238,7 @@ def test_all_stations_keep_an_entry_while_its_addressee_waits_for_the_body(net):
 def test_a_body_that_no_host_needs_is_no_longer_pulled(net, far):
     w, b = far
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
-    w.send(LARGE, "b")
-    w.ack()
+    w.write(LARGE, to="b")
     net.run(SECOND)
     net.tick(3, lambda core: core.revoke(b.number))
     net.run(6 * SECOND)
@@ -385,19 +302,16 @@ def test_only_a_direct_message_may_be_header_only(net, far):
     assert net.rejected()[-1] == "bad-row"
 
 
-# ---- without the setting ----
+# ---- new entries ----
 
 
-@pytest.mark.parametrize("settings", [{}, {"lean_bytes": 10_000}])
-def test_entries_share_one_frame_unless_some_are_header_only(make_net, settings):
-    net = make_net(1, 2, 3, **settings)
+@pytest.mark.parametrize("copies", [AUTO_COPIES, 1], ids=["auto", "one"])
+def test_no_station_makes_a_header_only_entry(make_net, copies):
+    net = make_net(1, 2, 3, copies=copies)
     w, b = net.enrol("w"), net.enrol("b", home=2)
     w.arrive(1)
     b.arrive(2)
-    before = len(net.frames(Claims))
-    w.send(LARGE, "b")
+    w.send(bytes(100_000), "b")
     net.run(SECOND)
-    assert [header_only(net, slot) for slot in net.slots] == [[], [], []]
-    assert net.frames(Pull, Body) == []
-    assert len(net.frames(Claims)) > before
-    assert not [fault for fault in net.faults if isinstance(fault, Notice) and fault.level == "alarm"]
+    assert [len(whole(net, slot)) for slot in net.slots] == [1, 1, 1]
+    assert b.entries() == [bytes(100_000)] and net.frames(Pull, Body) == []

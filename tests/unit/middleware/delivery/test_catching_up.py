@@ -8,6 +8,7 @@ from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.effects import HandedOver, Renew
 from roamcast.middleware.model.host_frames import Leave, Left, Msg, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import Adopt
 from roamcast.middleware.station.core import StationCore
 from tests.unit.middleware.conftest import record_ticks
 from tests.unit.middleware.custody.on_topics import SUB, TOPIC, configure, subscribe, topics
@@ -33,7 +34,7 @@ def test_only_the_sender_of_an_undecidable_message_waits(net, crowd):
     assert [type(frame) for frame in a.send(b"first", "late")] == [Wait]
     assert a.send(b"second", "c") == [], "a UACK would make the agent send its outbox again and again"
     a.transmit(Leave(a.last_epoch))
-    b.send(b"other", "c")
+    b.write(b"other", to="c")
     assert c.got == [b"other"] and not a.frames(Left)
     late = net.enrol("late", 2)
     set_state(net, 1, SETTLED)
@@ -50,6 +51,7 @@ def test_a_provisional_permission_grants_nothing(net, crowd, is_behind, got):
     set_state(net, 1, CatchUpState(True, is_behind, True, is_provisional=lambda kind, host, topic: host == a.number))
     a.publish(SUB, "t")
     b.publish(SUB, "t")
+    net.deliver()
     assert (a.got, b.got) == (got, [b"+t"])
 
 
@@ -119,6 +121,7 @@ def test_a_quota_refuses_nothing_until_the_station_has_caught_up(net, crowd):
     assert [type(frame) for frame in a.send(b"x" * 200, "b")] == [Wait]
     set_state(net, 1, SETTLED)
     a.resend()
+    net.deliver()
     assert a.got == [b"refused"]
 
 
@@ -142,12 +145,13 @@ def test_a_check_does_not_cover_a_later_denial(net, crowd):
     net.tick(1, StationCore.begin_denial_check)
     configure(net, 1, deny=[a, b])
     net.tick(1, StationCore.end_denial_check)
+    net.deliver()
     assert (a.got, b.got) == ([b"+t", b"~t"], [b"+t"])
     check(net, 1)
     assert b.got == [b"+t", b"~t"]
 
 
-@pytest.mark.rules("spool_unchecked")
+@pytest.mark.rules("spool_unchecked", tokenless="a")
 def test_a_host_brings_its_spool_to_a_station_that_lacks_its_permission(net, crowd):
     a, _, _, p = crowd
     a.misses = (Msg,)
@@ -192,12 +196,12 @@ def test_a_superseded_enrolment_is_reported_once_and_costs_no_other_message(net,
 @pytest.mark.parametrize("is_handing_over", [False, True])
 def test_the_configuration_delays_both_ends_of_a_handover(net, crowd, is_handing_over):
     ticks = record_ticks(net)
+    net.hold = lambda source, target, frame: isinstance(frame, Adopt)
     net.tick(1, lambda core: core.retire(2))
     if is_handing_over:
-        set_state(net, 2, CatchUpState(has_peers=True, is_incomplete=True, is_new=True))
         net.run(20 * SECOND)
     net.tick(1, lambda core: core.set_configuration_obstacles(("entries",)))
-    set_state(net, 2, SETTLED)
+    net.release()
     net.run(20 * SECOND)
     assert net.cores[1].view.handing_over == is_handing_over and net.cores[1].retirement_obstacles() == ["entries"]
     assert not any(HandedOver(2) in effects for effects in ticks)

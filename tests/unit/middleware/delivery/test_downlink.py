@@ -12,6 +12,7 @@ from roamcast.middleware.model.host_frames import Ack, Data, Msg, Ping, Pong, Pr
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.simulator.engine.items import decode_item
+from tests.unit.middleware.conftest import record_ticks
 from tests.unit.middleware.delivery.stored import backlog
 
 
@@ -243,23 +244,21 @@ def test_a_host_that_is_ahead_of_the_log(make_net):
     for host, slot in ((a, 1), (b, 1), (c, 2), (d, 3)):
         host.arrive(slot)
     net.run(12 * SECOND)
-    net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and frame.origin == 1
-    b.send(b"early")
+    net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (frame.origin, target) in ((1, 2), (3, 1))
+    d.send(b"other")
+    b.write(b"early")
     a.ack()
     a.hello(2)
-    net.deliver()
-    d.send(b"other")
     net.deliver()
     assert (a.got, a.frames(Welcome), c.got) == ([b"early"], [], [b"other"])
     net.release()
     assert a.got == [b"early", b"other"] and c.got == [b"other", b"early"]
     for host in (a, c):
         host.ack()
-    c.own += 1
-    effects = net.tick(
-        2, lambda core: core.receive_host(c.channel, c.number, Data(c.last_epoch, 1, c.received_to, None, b"x"))
-    )
-    assert [sorted(names) for names, *_ in frames(net, effects)] == [["a", "c"]]
+    ticks = record_ticks(net)
+    c.send(b"x")
+    net.deliver()
+    assert sorted(sorted(names) for tick in ticks for names, *_ in frames(net, tick)) == [["a", "c"], ["b"], ["d"]]
     assert a.got == [b"early", b"other", b"x"]
 
 
@@ -269,7 +268,7 @@ def test_nothing_before_the_welcome(crowd):
     write(w, b"1")
     a.attach(1)
     kinds = [type(frame).__name__ for frame in a.received]
-    assert kinds[0] == "Welcome" and kinds.count("Welcome") == 1
+    assert kinds[:2] == ["LinkOptions", "Welcome"] and kinds.count("Welcome") == 1
     assert a.got == [b"1"]
     assert len(net.cores[1].station.channels) == 4
 
@@ -320,10 +319,9 @@ def test_a_backlog_starts_with_small_frames(crowd):
     assert counts[0] == 2 and max(counts) > 48 and sum(counts) == 400
 
 
-@pytest.mark.parametrize(("version", "answers"), [((1, 1), 0), ((1, 2), 3)])
-def test_a_long_run_of_acks_is_answered_with_progress(crowd, version, answers):
+def test_a_long_run_of_acks_is_answered_with_progress(crowd):
     _, a, *_ = crowd()
-    a.attach(1, version=version)
+    a.attach(1)
     for _ in range(200):
         a.ack()
-    assert len(a.frames(Progress)) == answers
+    assert len(a.frames(Progress)) == 3

@@ -29,6 +29,7 @@ def busy(make_net):
         host.arrive(1)
         for name in wanted:
             host.publish(SUB, name)
+        net.deliver()
         host.ack()
     p.arrive(2)
     p.write(b"all are now up to date")
@@ -71,16 +72,15 @@ def test_a_subscription_in_the_same_tick_counts_from_its_position(busy):
     net.hold = lambda source, target, frame: isinstance(frame, DataBatch)
     p.publish(TOPIC, "t5", b"before")
     (first,), net.held = net.held, []
+    net.hold = lambda source, target, frame: target == 1
+    a.publish(SUB, "t5")
+    net.deliver()
     p.publish(TOPIC, "t5", b"behind")
-    (second,), net.held = net.held, []
-    net.hold = lambda source, target, frame: False
-    a.own += 1
-    sub = TopicData(a.last_epoch, a.own, a.received_to, SUB, "t5", b"")
-    channel, number = a.channel, a.number
+    second_copy, second = net.held
     net.tick(
         1,
         lambda core: core.receive_peer(*first[::2]),
-        lambda core: core.receive_host(channel, number, sub),
+        lambda core: core.receive_peer(*second_copy[::2]),
         lambda core: core.receive_peer(*second[::2]),
     )
     assert a.got == [b"+t5", b"behind"]

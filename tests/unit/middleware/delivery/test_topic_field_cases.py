@@ -71,10 +71,11 @@ def test_acknowledged_messages_are_not_repeated_after_a_crash(two):
 
 
 def test_a_stored_topic_message_survives_a_crash_of_its_station(two):
-    """The station crashes right after the UACK, and the message is still delivered."""
+    """The station crashes after a UACK for its only copy, and the message is still delivered."""
     net, a, p = two()
     net.lose = lambda source, target, frame: True
     p.publish(TOPIC, "t", b"m")
+    net.wait_for_one_copy(2)
     assert not p.outbox, "it was acknowledged"
     net.restart(2)
     net.lose = lambda source, target, frame: False

@@ -85,7 +85,7 @@ def test_the_host_moves_before_it_receives_its_sub(net, crowd):
     assert a.got == [b"+t"]
 
 
-@pytest.mark.rules("ret_pos_only")
+@pytest.mark.rules("ret_pos_only", tokenless="a")
 def test_a_retained_message_before_the_sub_at_one_station_and_after_it_at_the_next(net, crowd):
     """The host skips the message at 1, where it precedes the SUB. At 3 it follows the SUB."""
     a, _, _, p = crowd
@@ -178,7 +178,7 @@ def test_a_revocation_withholds_waiting_messages_of_an_earlier_sub(net, crowd):
     assert a.got == [b"+t", b"~t", b"-t"]
 
 
-@pytest.mark.rules("strip_subs_only")
+@pytest.mark.rules("strip_subs_only", tokenless="a")
 def test_a_revocation_withholds_messages_that_were_in_flight_at_a_handoff(net, crowd):
     a, _, _, p = crowd
     a.misses = (Msg,)
@@ -328,6 +328,7 @@ def test_a_removed_topic_ends_its_subscriptions_and_leaves_nothing(net, crowd):
     net.deliver()
     for slot in net.slots:
         net.tick(slot, lambda core: core.set_topics(Topics([Topic(8, "u")], before=core.station.topics)))
+    net.deliver()
     assert a.got == [b"+t", b"w", b"~t"]
     assert not any(disk.last for disk in net.disks.values())
 

@@ -1,4 +1,4 @@
-"""A group with failover and real agents, and the `rules` marker."""
+"""A group with real agents, and the `rules` marker."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from roamcast.middleware.mobile_host import effects as fx
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import VERSION_1_1, VERSION_1_7, DownFrame, Hello, UpFrame
+from roamcast.middleware.model.host_frames import DownFrame, Hello, UpFrame
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 
@@ -36,12 +36,10 @@ def label(delivery: fx.Delivery) -> str:
 class Device:
     """One host. Its commands return once all frames that they cause have been delivered; no time passes."""
 
-    def __init__(self, net: Group, name: str, number: int, *, is_old: bool, boots: int = 0) -> None:
+    def __init__(self, net: Group, name: str, number: int, *, boots: int = 0) -> None:
         self.net = net
         self.name = name
         self.number = number
-        self.is_old = is_old
-        """Whether the agent offers host link 1.1, which has no resume token."""
         self.disk = AgentImage()
         self.deliveries: list[fx.Delivery] = []
         """Everything that the application has been given, in all processes."""
@@ -117,7 +115,6 @@ class Device:
             settings=AgentSettings(),
             rng=Random(self.number * 100 + self._boots),
             ephemeral=self.is_ephemeral,
-            version=VERSION_1_1 if self.is_old else VERSION_1_7,
         )
         self.do(lambda core: core.move(slot))
 

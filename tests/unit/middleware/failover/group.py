@@ -1,4 +1,4 @@
-"""Station cores with failover and real agent cores, and the ways in which a station fails."""
+"""Station cores and real agent cores, and the ways in which a station fails."""
 
 from __future__ import annotations
 
@@ -7,15 +7,13 @@ from collections.abc import Callable
 from typing import Any
 
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.settings import AUTO_COPIES, MS, SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.station.core import StationCore
 from tests.unit.middleware.conftest import Net
 from tests.unit.middleware.custody.on_topics import topics
 from tests.unit.middleware.failover.device import Device
 
-DEFAULTS = {"failover": True, "copies": AUTO_COPIES, "heartbeat": SECOND, "down_after": 3 * SECOND}
-"""The settings of a group after `init --failover`."""
 PROMISED = 10 * SECOND
 """The time within which a host carries on at another station."""
 COLLECTED = 25 * SECOND
@@ -49,13 +47,14 @@ class Group(Net):
         """The pending events of all host links, in order."""
         self.frozen: dict[int, list[Callable[[StationCore], Any]]] = {}
         """The unread input of each frozen station."""
-        super().__init__(*slots, **DEFAULTS | options)
+        super().__init__(*slots, **options)
 
-    def attach(self, old: str = "", **homes: int) -> list[Device]:
-        """Enrol each named host at its station, and attach it there. The hosts named in `old` get no token."""
+    def attach(self, tokenless: str = "", **homes: int) -> list[Device]:
+        """Enrol each named host at its station, and attach it there. Those in `tokenless` get no token."""
+        self.tokenless.update(tokenless.split())
         for name, home in homes.items():
             number = home << 32 | len(self.hosts) + 1
-            self.hosts[name] = Device(self, name, number, is_old=name in old.split())
+            self.hosts[name] = Device(self, name, number)
             for slot in self.cores:
                 self.tick(slot, lambda core, number=number, name=name: core.learn_host(number, name))
             self.tick(home, lambda core, number=number, name=name: core.enrol(number, name))

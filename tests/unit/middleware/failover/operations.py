@@ -26,7 +26,7 @@ def enrol(net, name):
         net.tick(slot, lambda core: core.learn_host(number, name))
     net.tick(1, lambda core: core.enrol(number, name))
     net.run(SECOND)
-    return Device(net, name, number, is_old=False)
+    return Device(net, name, number)
 
 
 def erase(net, host, *slots):

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-import pytest
-
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.senders import Senders
@@ -14,7 +12,6 @@ from roamcast.middleware.model.topics import Topic, Topics
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import Group
 
-any_agent = pytest.mark.parametrize("old", ["", "w"], ids=["current", "old"])
 KILOBYTE = "x" * 1_000
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.model.host_frames import Data, Left, Refused
+from roamcast.middleware.model.host_frames import Data, Left, Refused, Uack
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import LiveCast
-from tests.unit.middleware.failover.group import PROMISED, entries, nothing
+from roamcast.middleware.model.station_frames import HandoffReq, LiveCast, State
+from tests.unit.middleware.delivery.stored import whole
+from tests.unit.middleware.failover.group import entries, nothing
 from tests.unit.middleware.failover.operations import events
 
 
@@ -100,6 +99,21 @@ def test_a_live_message_does_not_overtake_one_from_before_the_failover(net):
     assert observer.got in (["first", "third"], ["first", "second", "third"])
 
 
+@pytest.mark.rules("own_live_outlasts_successor")
+def test_a_live_message_that_waits_at_its_station_does_not_follow_what_its_sender_sends_elsewhere(net):
+    a, observer = net.attach(a=1, observer=1)
+    net.hold = lambda source, target, frame: source == 1
+    a.send("first", to="observer")
+    a.send_live("live", to="observer")
+    net.tick(2, lambda core: core.peer_lost(1))
+    a.move(2)
+    a.send("last", to="observer")
+    net.run(100 * MS)
+    assert observer.got == ["first", "last"]
+    net.drain()
+    assert observer.got == ["first", "last"]
+
+
 @pytest.mark.rules("handoff_skipped", "no_sent")
 def test_an_ordinary_move_makes_no_duplicate(net):
     a, near, far = net.attach(a=1, near=1, far=2)
@@ -112,6 +126,29 @@ def test_an_ordinary_move_makes_no_duplicate(net):
     net.drain()
     assert a.got == near.got == far.got == ["m"]
     assert a.deliveries[0].id == near.deliveries[0].id == far.deliveries[0].id
+
+
+@pytest.mark.parametrize("slots", [(1, 2), (1, 2, 3)], ids=["a pair", "three stations"])
+def test_an_ordinary_move_is_the_handoff_of_ohori_and_no_failover(make_net, slots):
+    """The host has a token, and moves before its message is confirmed. The former station's answer is still awaited."""
+    net = make_net(*slots)
+    a, w = net.attach(a=1, w=2)
+    assert a.disk.token.acked
+    a.misses = (Uack,)
+    a.send("m", to="w")
+    a.misses = ()
+    net.sent.clear()
+    net.hold = lambda source, target, frame: isinstance(frame, State)
+    a.move(2)
+    net.run(100 * MS)
+    assert a.station is None
+    net.release()
+    assert (a.station, a.receipts, w.got) == (2, {1: "stored"}, ["m"])
+    custody = [(source, target, type(frame)) for source, target, frame in net.sent if hasattr(frame, "host_id")]
+    assert custody == [(2, 1, HandoffReq), (1, 2, State)]
+    assert events(net) == ["handoff-begun", "handoff-done"]
+    assert [len(whole(net, slot)) for slot in slots] == [1] * len(slots) and net.duplicates == 0
+    net.drain()
 
 
 @pytest.mark.rules("late_answer_kept")
@@ -134,21 +171,6 @@ def test_a_host_stays_until_the_former_station_is_given_up(net):
     a.move(2)
     net.wait_for(lambda: a.station)
     assert a.hellos == [1, 2]
-
-
-@pytest.mark.rules("alone_without_failover")
-def test_a_token_does_not_suffice_once_failover_is_off(net):
-    a, w = net.attach(a=1, w=3)
-    net.settings = replace(net.settings, failover=False)
-    for core in net.cores.values():
-        core.configure(net.settings)
-    net.kill(1)
-    w.send("m", to="a")
-    net.run(PROMISED)
-    assert (a.station, a.got) == (None, [])
-    net.start(1)
-    net.drain()
-    assert a.got == ["m"]
 
 
 def test_a_host_whose_leave_awaits_its_second_copy_is_no_evidence_of_a_rollback(net):

@@ -35,7 +35,7 @@ def heal(net):
 
 def install(net, host, slot):
     """Start another device with the credential of `host`, which reaches only the station `slot`."""
-    device = Device(net, host.name, host.number, is_old=False, boots=10 * len(net.hosts))
+    device = Device(net, host.name, host.number, boots=10 * len(net.hosts))
     net.hosts[f"device {len(net.hosts)}"] = device
     device.reach, device.may_end = {slot}, True
     device.boot(slot)

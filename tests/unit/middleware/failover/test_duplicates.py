@@ -19,16 +19,16 @@ def test_a_receiver_moves_between_stations_that_disagree_on_the_first_entry(net)
     assert_once_after_a_move(net, sender, receiver)
 
 
-@pytest.mark.rules("no_alias", "no_replay_list", copies=1)
+@pytest.mark.rules("no_alias", "order_anew", copies=1)
 def test_a_receiver_without_a_token_moves_between_such_stations(net):
-    sender, receiver = net.attach(sender=1, receiver=1, old="receiver")
+    sender, receiver = net.attach(sender=1, receiver=1, tokenless="receiver")
     enter_twice(net, sender, receiver)
     assert_once_after_a_move(net, sender, receiver)
 
 
 @pytest.mark.rules("earlier_sessions_forgotten", copies=1)
 def test_the_replay_list_covers_what_an_earlier_session_has_sent(net):
-    sender, receiver = net.attach(sender=1, receiver=1, old="receiver")
+    sender, receiver = net.attach(sender=1, receiver=1, tokenless="receiver")
     enter_twice(net, sender, receiver)
     receiver.suspend()
     net.choked[net.connections + 1] = -1 << 60  # the next connection takes no MSG
@@ -39,7 +39,7 @@ def test_the_replay_list_covers_what_an_earlier_session_has_sent(net):
 
 @pytest.mark.rules("replay_list_unbounded", window_bytes=1_000, message_bytes_max=200, spool_part_bytes=500)
 def test_a_replay_list_is_bounded_by_the_window_even_after_a_restart(net):
-    a, w = net.attach(a=1, w=3, old="a")
+    a, w = net.attach(a=1, w=3, tokenless="a")
     a.misses = (Msg,)
     bodies = [f"{number:0100}" for number in range(40)]
     for body in bodies:
@@ -91,7 +91,7 @@ def test_a_sender_learns_of_a_refusal_that_is_a_duplicate(net):
     assert a.receipts == {1: "refused"}
 
 
-@pytest.mark.rules("floor_overwritten", copies=1)
+@pytest.mark.rules("floor_overwritten")
 def test_a_late_report_of_progress_does_not_lower_the_floor(net):
     a, w = net.attach(a=1, w=3)
     w.send("first", to="a")

@@ -35,6 +35,34 @@ def test_watchers_see_an_erased_host_go_offline_and_later_ones_see_nothing(net):
     assert not any(PRESENCE | ada.number in disk.last for disk in net.disks.values())
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.rules("erased_stays_online", copies=1)
+def test_a_late_entry_about_an_old_session_does_not_leave_an_erased_host_online(net, restarts):
+    net.configure(presence=True)
+    (ada,) = net.attach(ada=2)
+    ada.suspend()
+    net.run(COLLECTED)
+    net.hold = lambda source, target, frame: source == 1
+    ada.move(1)
+    net.wait_for(lambda: ada.station == 1)
+    net.kill(1)
+    ada.move(2)
+    net.wait_for(lambda: ada.station == 2)
+    erase(net, ada, 2, 3)
+    net.run(COLLECTED)
+    net.start(1)
+    erase(net, ada, 1)
+    net.release()
+    net.run(SECOND)
+    assert PRESENCE | ada.number in net.disks[2].last
+    if restarts:
+        for slot in (2, 3):
+            net.restart(slot)
+            erase(net, ada, slot)
+    net.run(COLLECTED)
+    assert not any(PRESENCE | ada.number in disk.last for disk in net.disks.values())
+
+
 def test_the_subscriptions_of_an_erased_host_and_their_backlog_are_deleted(net):
     office, ada = net.attach(office=1, ada=2)
     ada.subscribe("pos.all")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.state import Unfinished
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Msg, RetainedAck, RetainedPage
@@ -11,6 +12,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import Topic
 from roamcast.middleware.state.stream import backlog_size
+from tests.unit.middleware.custody.fixtures import with_and_without_token
 from tests.unit.middleware.failover.fleet import FLEET, POS, Fleet, report
 from tests.unit.middleware.failover.group import COLLECTED
 
@@ -76,17 +78,6 @@ def test_a_wildcard_without_a_family_is_refused_with_the_remedy(net):
     assert "mss-station topics add DIR 'jobs.<host>'" in missing
     assert everything == inner == mqtt and "as in 'pos.*'" in inner
     assert "settings/presence is off" in presence
-
-
-def test_an_old_agent_uses_members_and_is_refused_the_wildcard(net):
-    old, a = net.attach(old="old1", old1=1, a=2)
-    report(a, "kept", retain=True)
-    a.subscribe("pos.*")
-    old.subscribe("pos.*")
-    old.subscribe("pos.a")
-    report(old, "from the old one")
-    assert old.got == ["-pos.*", "+pos.a", "=kept"] and "too old for wildcards" in reasons(old)[0]
-    assert a.got == ["+pos.*", "=kept", "from the old one"]
 
 
 @pytest.mark.parametrize(("ended", "left"), [("pos.*", ["ada 2"]), ("pos.ada", ["ada 2", "bob 2"])])
@@ -190,7 +181,7 @@ def test_retained_messages_continue_after_a_failover(net, is_acknowledged):
     assert a.got == ["+pos.*", *retained(couriers), "update"]
 
 
-@pytest.mark.rules("pages_from_start", failover=False, copies=1, **SMALL)
+@pytest.mark.rules("pages_from_start", tokenless="a", **SMALL)
 @pytest.mark.parametrize("slot", [1, 2])
 @pytest.mark.parametrize("is_acknowledged", [False, True])
 def test_retained_messages_continue_in_a_session_without_a_token(net, is_acknowledged, slot):
@@ -207,9 +198,9 @@ def test_retained_messages_continue_in_a_session_without_a_token(net, is_acknowl
     net.drain()
 
 
-@pytest.mark.parametrize("failover", [False, True])
-def test_processes_that_each_acknowledge_a_few_retained_messages_get_them_all(make_net, failover):
-    net = make_net(1, 2, 3, failover=failover, **SMALL)
+@with_and_without_token
+def test_processes_that_each_acknowledge_a_few_retained_messages_get_them_all(make_net, tokenless):
+    net = make_net(1, 2, 3, tokenless=tokenless, **SMALL)
     (a,) = net.attach(a=1)
     couriers = net.couriers()
     stall(a, couriers)
@@ -247,14 +238,15 @@ def test_new_sessions_bring_no_more_retained_messages_to_an_application_that_is_
 
 
 @pytest.mark.rules(**SMALL)
-def test_a_host_is_not_drained_while_retained_messages_are_missing(net):
+def test_a_host_has_not_read_its_backlog_while_retained_messages_are_missing(net):
     (a,) = net.attach(a=1)
     couriers = net.couriers()
 
     def is_drained() -> bool:
+        mark = BacklogMark(a.core.session)
         for _ in range(3):
             a.do(lambda core: core.probe())
-        return a.core.drained
+        return mark.update() and mark.is_acknowledged
 
     a.misses = (RetainedAck,)
     a.subscribe("pos.*")

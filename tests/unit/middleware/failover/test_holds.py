@@ -10,7 +10,6 @@ from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group
 from tests.unit.middleware.failover.senders import (
     KILOBYTE,
-    any_agent,
     configure,
     flood,
     numbered,
@@ -26,12 +25,11 @@ def hold(net: Group, *hosts: Device, seconds: int = 300) -> None:
         net.tick(slot, lambda core: core.set_holds(ends))
 
 
-@any_agent
 @pytest.mark.parametrize("room", [slowed.SESSION_BYTES_MAX, 0])
-def test_a_held_sender_receives_and_loses_nothing_until_the_hold_expires(monkeypatch, old, room):
+def test_a_held_sender_receives_and_loses_nothing_until_the_hold_expires(monkeypatch, room):
     monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", room)
     net = Group(1)
-    w, backend = net.attach(old, w=1, backend=1)
+    w, backend = net.attach(w=1, backend=1)
     hold(net, w, seconds=50)
     flood(w, numbered(20), "backend")
     net.run(49 * SECOND)
@@ -57,11 +55,10 @@ def test_a_hold_stops_live_messages_and_spares_exempt_hosts():
     assert backend.got == ["durable"]
 
 
-@any_agent
 @pytest.mark.parametrize("is_absent", [True, False], ids=["absent", "never-acknowledges"])
-def test_a_full_recipient_is_refused_at_every_station_until_it_reads(old, is_absent):
+def test_a_full_recipient_is_refused_at_every_station_until_it_reads(is_absent):
     net = Group(1, 2, recipient_backlog_max=4_500)
-    w, near, eve = net.attach(old, w=1, near=2, eve=2)
+    w, near, eve = net.attach(w=1, near=2, eve=2)
     permit(net, exempt=[w])
     eve.acknowledges = False
     if is_absent:
@@ -97,10 +94,10 @@ def test_messages_count_that_are_older_than_the_setting_or_the_process():
     assert outcomes(w) == {"stored": 5, "refused": 2}
 
 
-@pytest.mark.parametrize("old", ["", "ada"], ids=["current", "old"])
-def test_messages_that_are_kept_only_for_a_station_do_not_count(old):
+@pytest.mark.parametrize("tokenless", ["", "ada"], ids=["token", "no token"])
+def test_messages_that_are_kept_only_for_a_station_do_not_count(tokenless):
     net = Group(1, 2, 3, recipient_backlog_max=4_500)
-    w, ada, other = net.attach(old, w=1, ada=2, other=2)
+    w, ada, other = net.attach(tokenless, w=1, ada=2, other=2)
     net.kill(3)
     for _ in range(5):
         other.send("in another stream", "w")

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
-
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.model.host_frames import Data, TopicData
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from tests.unit.middleware.failover.group import Group
-
-FAILOVER = [{}, {"failover": False, "copies": 1}]
 
 
 def lose_on_the_way(net, host, body, to, kind):
@@ -22,9 +18,8 @@ def lose_on_the_way(net, host, body, to, kind):
     net.run(60 * SECOND)
 
 
-@pytest.mark.parametrize("settings", FAILOVER, ids=["failover", "plain"])
-def test_a_late_resend_is_not_delivered_at_a_station_whose_clock_is_slightly_behind(settings):
-    net = Group(1, 2, 3, **settings)
+def test_a_late_resend_is_not_delivered_at_a_station_whose_clock_is_slightly_behind():
+    net = Group(1, 2, 3)
     net.skews[2] = -MS
     guard, gate = net.attach(guard=1, gate=2)
     lose_on_the_way(net, guard, b"open", "gate", Kind.MAIL)
@@ -33,9 +28,8 @@ def test_a_late_resend_is_not_delivered_at_a_station_whose_clock_is_slightly_beh
     assert (guard.receipts, gate.got) == ({1: "stored"}, [])
 
 
-@pytest.mark.parametrize("settings", FAILOVER, ids=["failover", "plain"])
-def test_a_late_resend_does_not_clear_a_newer_retained_message(settings):
-    net = Group(1, 2, 3, **settings)
+def test_a_late_resend_does_not_clear_a_newer_retained_message():
+    net = Group(1, 2, 3)
     late, other, subscriber = net.attach(late=1, other=1, subscriber=1)
     lose_on_the_way(net, late, b"old", "t", Kind.RETAINED)
     other.publish("newer", retain=True)

@@ -8,19 +8,37 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.model.delivery_log import CLOSED, LOSSY, RETIRED, Logged
-from roamcast.middleware.model.host_frames import Ack, Detach, Hello, Msg, Ping, ResumeToken, Seen, Uack, Welcome
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.host_frames import (
+    PROTOCOL_VERSION,
+    Ack,
+    Detach,
+    Hello,
+    Msg,
+    Ping,
+    ResumeToken,
+    Seen,
+    Uack,
+    Welcome,
+)
+from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.state.restatement import Restatement
+from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries
 from tests.unit.middleware.failover.operations import events, lose
+
+
+def split(net):
+    """Cut the link of a pair, and wait until the first station goes on with one copy."""
+    net.lose = lambda *flight: True
+    net.wait_for_one_copy(1)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_message_that_is_resent_after_the_loss_of_its_only_copy_is_not_repeated(restarts):
     net = Group(1, 2)
     ada, bob, cy = net.attach(ada=1, bob=1, cy=2)
-    net.lose = entries(of=1)
+    split(net)
     ada.misses = (Uack, Msg)
     ada.send("question")
     ada.suspend()
@@ -41,7 +59,7 @@ def test_a_sender_that_was_restored_with_the_station_reuses_numbers_and_nothing_
     net = Group(1, 2)
     ada, bob = net.attach(ada=1, bob=1)
     copy = deepcopy(ada.disk)
-    net.lose = entries(of=1)
+    split(net)
     ada.send("old 1")
     ada.send("old 2")
     ada.suspend()
@@ -57,7 +75,7 @@ def test_a_sender_that_was_restored_with_the_station_reuses_numbers_and_nothing_
 def test_a_resent_message_below_an_orphan_reaches_a_new_subscriber():
     net = Group(1, 2)
     ada, bob = net.attach(ada=1, bob=1)
-    net.lose = entries(of=1)
+    split(net)
     ada.misses = (Uack, Msg)
     ada.publish("value", retain=True)
     ada.send("hi")
@@ -81,6 +99,25 @@ def test_a_loss_is_reported_if_the_second_copy_came_into_force_after_the_failure
     net.run(5 * SECOND)
     lose(net, 1)
     assert cy.got == ([] if was_heard else ["Discontinuity"])
+
+
+@pytest.mark.rules("lost_numbers_replaced", "end_told_to_abandoned_attempt", slots=(1, 2))
+def test_a_host_learns_of_all_its_losses_although_an_abandoned_attempt_was_answered_first(net):
+    (ada,) = net.attach(ada=1)
+    split(net)
+    ada.subscribe()
+    ada.move(2)
+    net.links[ada.channel] = (2, Device(net, "ada", ada.number))  # station 2 does not see this connection close
+    ada.channel = 0
+    ada.move(1)
+    ada.send("later", to="ada")
+    assert ada.receipts == {1: "stored", 2: "stored"}
+    ada.suspend()
+    lose(net, 1)
+    ada.move(2)
+    net.run(SECOND)
+    assert ada.receipts == {1: "lost", 2: "lost"}
+    assert "SubscriptionEnded" in ada.got
 
 
 def test_with_two_copies_a_loss_is_no_discontinuity():
@@ -120,16 +157,6 @@ def test_a_gap_is_not_repeated_if_only_the_next_hello_confirms_it(slot):
     assert cy.got == ["Discontinuity"]
 
 
-def test_a_loss_is_reported_when_the_last_station_has_been_upgraded():
-    net = Group(1, 2, 3, copies=1)
-    (cy,) = net.attach(cy=2)
-    net.tick(2, lambda core: core.set_outdated([3]))
-    lose(net, 1)
-    assert cy.got == []
-    net.tick(2, lambda core: core.set_outdated([]))
-    net.wait_for(lambda: cy.got == ["Discontinuity"])
-
-
 def test_a_quiet_station_notices_that_it_lacks_entries_which_it_has_acknowledged():
     net = Group(1, 2, 3)
     (ada,) = net.attach(ada=1)
@@ -155,7 +182,7 @@ def test_a_proof_stops_a_station_that_its_peers_vouch_for_unless_it_is_another_h
     net.disks[1] = copy
     net.restart(1)
     host = net.hosts[owner]
-    hello = Hello((1, 7), owner, host.disk.incarnation, False, 9, 1, 1, 0, 1, 240)
+    hello = Hello(PROTOCOL_VERSION, owner, host.disk.incarnation, False, 9, 1, 1, 0, 1, 240)
     net.up(net.connect(host, 1), replace(hello, proof=proof))
     assert ("store-went-back" in events(net)) == (owner == "ada")
 
@@ -168,14 +195,17 @@ def test_a_host_of_a_lost_station_cannot_claim_a_number_that_would_overflow(toke
     lose(net, 3)
     channel, last, answers = net.connect(ada, 1), (1 << 63) - 1, []
     ada.receive = lambda channel, frame: answers.append(frame)
-    net.up(channel, Hello((1, 7), "ada", ada.disk.incarnation, False, 9, 3, 8, 0, last if token else 1, 240, token))
+    net.up(
+        channel,
+        Hello(PROTOCOL_VERSION, "ada", ada.disk.incarnation, False, 9, 3, 8, 0, last if token else 1, 240, token),
+    )
     net.up(channel, Seen(9, (), last, last, ()))
     net.run(SECOND)
     assert getattr(answers[-1], "code", answers) == code
 
 
 def test_a_proof_stops_a_lone_station_that_was_rolled_back_in_place():
-    net = Group(1, copies=1)
+    net = Group(1)
     (ada,) = net.attach(ada=1)
     copy = copy_state(net.disks[1])
     ada.send("lost", to="ada")
@@ -184,7 +214,7 @@ def test_a_proof_stops_a_lone_station_that_was_rolled_back_in_place():
     net.wait_for(lambda: "store-went-back" in events(net))
 
 
-@pytest.mark.parametrize(("copies", "event"), [(1, "store-went-back"), (2, "unproven-claim")])
+@pytest.mark.parametrize(("copies", "event"), [(1, "store-went-back"), (AUTO_COPIES, "unproven-claim")])
 def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(copies, event):
     net = Group(1, 2, 3, copies=copies)
     (ada,) = net.attach(ada=1)
@@ -192,7 +222,7 @@ def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(c
     net.restart(1)
     net.tick(1, lambda core: core.store_was_copied())
     net.run(5 * SECOND)
-    net.up(net.connect(ada, 1), Hello((1, 1), "ada", ada.disk.incarnation, False, 9, 1, 8, 0, 1, 240))
+    net.up(net.connect(ada, 1), Hello(PROTOCOL_VERSION, "ada", ada.disk.incarnation, False, 9, 1, 8, 0, 1, 240))
     assert event in events(net)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import JOINED_AT, Ack, Msg, Ping, Welcome
+from roamcast.middleware.model.host_frames import JOINED_AT, Ack, Detach, Msg, Ping, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.failover.device import Device
@@ -50,7 +50,7 @@ def test_a_late_confirmation_of_a_first_join_does_not_displace_the_next_device(n
         net.start(1)
     net.start(3)
     net.run(2 * SECOND)
-    second = net.hosts["second"] = Device(net, "phone", phone.number, is_old=False, boots=10)
+    second = net.hosts["second"] = Device(net, "phone", phone.number, boots=10)
     second.boot(1)
     net.wait_for(lambda: second.station == 1)
     phone.misses, phone.may_end = (), True
@@ -122,18 +122,6 @@ def test_a_device_that_two_stations_have_bound_does_not_outrank_its_successor(ne
     assert phone.got == ["StateLost", "job"]
 
 
-def test_a_new_device_waits_while_a_station_of_an_earlier_release_remains(net):
-    phone = enrol(net, "phone")
-    for slot in net.cores:
-        net.tick(slot, lambda core: core.set_outdated([1]))
-    net.kill(1)
-    switch_on(net, phone)
-    net.run(3 * PROMISED)
-    assert phone.station is None
-    net.start(1)
-    net.wait_for(lambda: phone.station, 6 * PROMISED)
-
-
 @pytest.mark.rules(ping_idle_max=5 * SECOND)
 def test_an_idle_host_notices_a_silent_station_within_the_groups_limit(net):
     office, backend = net.attach(office=2, backend=1)
@@ -198,7 +186,7 @@ def test_a_device_that_has_joined_twice_gets_the_topic_messages_after_its_sub(st
     office, old = net.attach(office=3, phone=1)
     old.move(4)
     net.run(SECOND)
-    phone = Device(net, "phone", old.number, is_old=False, boots=10)
+    phone = Device(net, "phone", old.number, boots=10)
     phone.misses, phone.reach = (Ack, Ping, Msg), {3}
     phone.boot(3)
     assert phone.station == 3
@@ -221,6 +209,29 @@ def test_a_device_that_has_joined_twice_gets_the_topic_messages_after_its_sub(st
     net.drain()
     assert [label.lstrip("=") for label in phone.got] == ["StateLost", "+t", "price", "news"]
     assert len({tuple(disk.host_states[phone.number].floor) for disk in net.disks.values()}) == 1
+
+
+@pytest.mark.rules("join_dropped_uninformed", ephemeral_away_max=SECOND)
+def test_a_session_is_remembered_while_its_binding_may_be_on_its_way(net):
+    phone = enrol(net, "phone")
+    phone.is_ephemeral = True
+    net.lose = lambda source, target, frame: 3 in (source, target) and isinstance(frame, DataBatch)
+    net.lose = either(net.lose, lambda *flight: set(flight[:2]) == {1, 3})
+    phone.misses = (Welcome, Msg)
+    switch_on(net, phone)
+    net.run(SECOND // 10)
+    phone.misses = (Ack, Ping, Detach)
+    phone.move(3)
+    net.wait_for(lambda: phone.station == 3, 2 * PROMISED)
+    phone.suspend()
+    net.run(COLLECTED)
+    net.lose = nothing
+    net.restart(3)
+    net.wait_for(lambda: net.cores[3].station.hosts[phone.number].incarnation)
+    phone.misses = ()
+    phone.move(3)
+    net.wait_for(lambda: phone.station == 3)
+    assert "unproven-claim" not in net.rejected()
 
 
 def test_a_session_is_remembered_while_its_join_waits_for_a_second_copy(make_net):

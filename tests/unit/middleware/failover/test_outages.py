@@ -86,7 +86,7 @@ def test_a_stopping_station_hands_its_hosts_off_before_it_exits(net):
 
 def read_late(net, *, is_delivered_first):
     """Freeze a station with a retained message unread, until the host has resent it and set a newer value."""
-    a, stays, late = net.attach(a=1, stays=1, late=3, old="stays")
+    a, stays, late = net.attach(a=1, stays=1, late=3, tokenless="stays")
     stays.subscribe()
     net.freeze(1)
     net.hold = entries(to=1) if is_delivered_first else nothing

@@ -15,7 +15,7 @@ from tests.unit.middleware.custody.on_topics import configure
 
 @pytest.mark.rules("former_end_reported")
 def test_the_end_of_a_former_subscription_is_not_reported_after_the_next_has_begun(net):
-    a, w = net.attach(a=1, w=2, old="a")
+    a, w = net.attach(a=1, w=2, tokenless="a")
     a.subscribe()
     a.misses = (Unsubscribed,)
     configure(net, deny=[a])
@@ -30,7 +30,7 @@ def test_the_end_of_a_former_subscription_is_not_reported_after_the_next_has_beg
 
 @pytest.mark.rules("current_end_ignored")
 def test_the_end_of_a_subscription_is_reported_although_only_a_former_one_was_delivered(net):
-    (a,) = net.attach(a=1, old="a")
+    (a,) = net.attach(a=1, tokenless="a")
     a.subscribe()
     a.misses = (Msg,)
     a.subscribe()

@@ -52,7 +52,7 @@ def test_a_dead_link_leaves_the_hosts_of_both_stations_online(net):
     assert_undisturbed(net, *hosts)
 
 
-@pytest.mark.rules("silence_unconfirmed", slots=(1, 2, 3, 4), failover=False, copies=1)
+@pytest.mark.rules("silence_unconfirmed", slots=(1, 2, 3, 4))
 def test_a_chain_in_which_no_neighbour_hears_the_other_end_leaves_the_hosts_online(net):
     hosts = watch(net, 1, ada=1, dan=4)
     cut(net, {1, 3}, {1, 4}, {2, 4})
@@ -95,8 +95,8 @@ def assert_offline_until_the_return(net, *dead):
     assert changes(watcher) == [("ada", False), ("ada", True)]
 
 
-@pytest.mark.rules("nobody_stands_in", failover=False, copies=1)
-def test_the_hosts_of_a_dead_station_go_offline_without_failover(net):
+@pytest.mark.rules("nobody_stands_in")
+def test_the_hosts_of_a_dead_station_go_offline_if_they_reach_no_other(net):
     assert_offline_until_the_return(net, 1)
 
 
@@ -105,12 +105,12 @@ def test_the_hosts_of_a_dead_station_go_offline_in_a_group_of_two(net):
     assert_offline_until_the_return(net, 1)
 
 
-@pytest.mark.rules("nobody_stands_in", failover=False, copies=1)
+@pytest.mark.rules("nobody_stands_in", copies=1)
 def test_the_hosts_of_a_dead_station_go_offline_for_a_subscriber_at_the_last_station(net):
     assert_offline_until_the_return(net, 1, 3)
 
 
-@pytest.mark.rules("minority_publishes", failover=False, copies=1)
+@pytest.mark.rules("minority_publishes", copies=1)
 def test_a_station_that_is_cut_off_disturbs_no_host_that_it_has_no_subscriber_for(net):
     hosts = watch(net, 2, ada=2, cy=3)
     cut(net, {1, 2}, {1, 3})
@@ -120,7 +120,7 @@ def test_a_station_that_is_cut_off_disturbs_no_host_that_it_has_no_subscriber_fo
 @pytest.mark.rules("uncopied_presence")
 def test_a_station_that_is_cut_off_disturbs_no_host_if_it_needs_a_second_copy(net):
     configure(net, presence=True)
-    ada, local = net.attach(ada=2, local=1, old="local")
+    ada, local = net.attach(ada=2, local=1, tokenless="local")
     local.subscribe("$presence/ada")
     ada.hellos.clear()
     cut(net, {1, 2}, {1, 3})
@@ -185,3 +185,20 @@ def test_a_session_outranks_an_earlier_one_whose_station_has_bound_the_host_agai
     values = [core.station.retained.get(PRESENCE | ada.number) for core in net.cores.values()]
     assert ada.station == 1 and [value.order[1:] for value in values] == [(ada.disk.last_epoch, 0)] * 3
     assert changes(watcher)[-1] == ("ada", True)
+
+
+@pytest.mark.rules("old_offline_ends_stand_in")
+def test_a_host_goes_offline_with_its_station_although_an_outdated_offline_entry_came_last(net):
+    configure(net, presence=True)
+    (ada,) = net.attach(ada=1)
+    net.hold = entries(of=1)
+    ada.suspend()
+    net.run(SECOND)
+    ada.boot(1)
+    net.wait_for(lambda: ada.station == 1)
+    ada.suspend()
+    net.run(12 * SECOND)  # the grace period ends while the new session's entry still lacks its second copy
+    net.release()
+    assert not net.disks[2].last[PRESENCE | ada.number].is_offline
+    net.kill(1)
+    net.wait_for(lambda: net.disks[2].last[PRESENCE | ada.number].is_offline, within=BOUND)

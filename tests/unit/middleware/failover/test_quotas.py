@@ -1,4 +1,4 @@
-"""Permissions and quotas of senders, with real agent cores of host link 1.1 ("old") and of the current version."""
+"""Permissions and quotas of senders, with real agent cores."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
 from tests.unit.middleware.failover.senders import (
     KILOBYTE,
-    any_agent,
     configure,
     flood,
     numbered,
@@ -37,10 +36,9 @@ def assert_counts_match_the_disks(net: Group) -> None:
 # ---- permissions ----
 
 
-@any_agent
-def test_phones_may_write_only_to_the_backend(old):
+def test_phones_may_write_only_to_the_backend():
     net = Group(1, 2)
-    w, peer, backend = net.attach(old, w=1, peer=2, backend=2)
+    w, peer, backend = net.attach(w=1, peer=2, backend=2)
     permit(net, broadcast=[backend], direct=[backend], open_recipients=[backend])
     for body, to in [("all", None), ("chat", "peer"), ("probe", "stranger"), ("report", "backend")]:
         w.send(body, to)
@@ -68,10 +66,9 @@ def test_live_messages_need_the_same_permissions():
 
 
 @pytest.mark.full
-@any_agent
-def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody(old):
+def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody():
     net = Group(1, 2, sender_rate=10)
-    w, other, reader = net.attach(old, w=1, other=1, reader=2)
+    w, other, reader = net.attach(w=1, other=1, reader=2)
     flood(w, numbered(600), "reader")
     net.run(30 * SECOND)
     assert 300 <= len(reader.got) <= 311
@@ -85,10 +82,9 @@ def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody(old):
     assert net.cores[1].limited_senders() == [] and net.cores[1].uplink.slowed.size == 0
 
 
-@any_agent
-def test_a_wait_longer_than_every_timeout_causes_no_reconnect(old):
+def test_a_wait_longer_than_every_timeout_causes_no_reconnect():
     net = Group(1, sender_byte_rate=20)
-    w, reader = net.attach(old, w=1, reader=1)
+    w, reader = net.attach(w=1, reader=1)
     flood(w, numbered(3, KILOBYTE), "reader")
     net.run(45 * SECOND)
     assert len(reader.got) == 1
@@ -106,12 +102,11 @@ def test_an_outbox_that_fits_the_queue_is_sent_once(monkeypatch):
     assert len(reader.got) == sum(isinstance(frame, Data) for frame in frames) == 500
 
 
-@any_agent
 @pytest.mark.parametrize(("limit", "size"), [("SESSION_BYTES_MAX", 5_000), ("STATION_BYTES_MAX", 0)])
-def test_messages_without_room_are_requested_again(monkeypatch, old, limit, size):
+def test_messages_without_room_are_requested_again(monkeypatch, limit, size):
     monkeypatch.setattr(slowed, limit, size)
     net = Group(1, sender_rate=20)
-    w, reader = net.attach(old, w=1, reader=1)
+    w, reader = net.attach(w=1, reader=1)
     flood(w, numbered(200), "reader")
     for _ in range(110):
         assert net.cores[1].uplink.slowed.size <= max(size, 300)
@@ -152,10 +147,9 @@ def test_waiting_messages_survive_closed_uplinks():
     assert reader.got == numbered(30) and w.hellos == [1]
 
 
-@any_agent
-def test_brief_backpressure_does_not_stall_a_slowed_sender(old):
+def test_brief_backpressure_does_not_stall_a_slowed_sender():
     net = Group(1, sender_rate=10)
-    w, reader = net.attach(old, w=1, reader=1)
+    w, reader = net.attach(w=1, reader=1)
     flood(w, numbered(700), "reader")
     net.tick(1, lambda core: core.set_uplinks("disk full"))
     while not any(session.wait_sent_at for session in net.cores[1].station.channels.values()):
@@ -229,11 +223,10 @@ def test_without_a_size_limit_a_host_expires_only_by_its_absence():
     assert warnings(net) == {("backlog-discarded", "gone", "")}
 
 
-@any_agent
-def test_a_sender_that_reads_no_refusals_waits_until_it_does(old, monkeypatch):
+def test_a_sender_that_reads_no_refusals_waits_until_it_does(monkeypatch):
     monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
     net = Group(1, spool_bytes_max=0, sender_backlog_max=2_000)
-    w, backend = net.attach(old, w=1, backend=1)
+    w, backend = net.attach(w=1, backend=1)
     permit(net, broadcast=[])
     w.acknowledges = False
     backend.send("never acknowledged", "w")
@@ -246,11 +239,10 @@ def test_a_sender_that_reads_no_refusals_waits_until_it_does(old, monkeypatch):
     assert outcomes(w) == {"refused": 50, "stored": 1} and w.hellos == [1]
 
 
-@any_agent
-def test_unread_refusals_do_not_stop_a_sender_while_backlogs_have_a_size_limit(old, monkeypatch):
+def test_unread_refusals_do_not_stop_a_sender_while_backlogs_have_a_size_limit(monkeypatch):
     monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
     net = Group(1, sender_backlog_max=2_000)
-    w, backend = net.attach(old, w=1, backend=1)
+    w, backend = net.attach(w=1, backend=1)
     permit(net, broadcast=[])
     w.acknowledges = False
     backend.send("never acknowledged", "w")
@@ -378,7 +370,8 @@ def test_stations_that_concurrently_exceed_the_retained_quota_still_agree():
     net = Group(1, 2, retained_bytes_max=2_500)
     w, v = net.attach(w=1, v=2)
     net.hold = entries()
-    assert [retain(w, "t", 2_000), retain(v, "u", 2_000)] == ["stored", "stored"]
-    net.hold = nothing
+    retain(w, "t", 2_000)
+    retain(v, "u", 2_000)
     net.drain()
+    assert w.receipts == v.receipts == {1: "stored"}
     assert net.disks[1].last.keys() == net.disks[2].last.keys() == {7, 8}

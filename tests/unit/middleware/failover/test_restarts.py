@@ -48,7 +48,7 @@ def test_a_message_keeps_its_timestamp_across_a_restart_of_the_agent(net):
 
 @pytest.mark.rules("save:renumbering")
 def test_the_positions_of_a_replay_list_survive_a_restart(net):
-    a, w = net.attach(a=1, w=3, old="a")
+    a, w = net.attach(a=1, w=3, tokenless="a")
     a.misses = (Msg,)
     w.send("first", to="a")
     w.send("second", to="a")
@@ -64,7 +64,7 @@ def test_the_positions_of_a_replay_list_survive_a_restart(net):
 
 @pytest.mark.rules("save:revocation")
 def test_a_revoked_message_stays_out_of_a_replay_list_after_a_restart(net):
-    a, w = net.attach(a=1, w=3, old="a")
+    a, w = net.attach(a=1, w=3, tokenless="a")
     a.subscribe()
     a.misses = (Msg,)
     w.send("mail", to="a")
@@ -99,7 +99,7 @@ def test_the_slot_of_a_new_member_is_not_granted_after_a_restart(net):
 
 @pytest.mark.rules("save:held")
 def test_a_successor_that_restarts_during_a_retirement_still_knows_the_position_of_a_host(net):
-    a, w = net.attach(a=1, w=3, old="a")
+    a, w = net.attach(a=1, w=3, tokenless="a")
     w.send("first", to="a")
     a.suspend()
     w.send("second", to="a")

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.model.host_frames import Msg, Uack
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from tests.unit.middleware.conftest import WALL
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import COLLECTED
@@ -36,7 +36,7 @@ def resend_at(net, sender, slot, body):
     net.wait_for(lambda: not sender.core.status()["outbox"])
 
 
-@pytest.mark.rules("duplicate_not_retained", copies=1)
+@pytest.mark.rules("duplicate_not_retained")
 def test_a_message_that_one_station_accepts_and_another_refuses_is_retained_everywhere(net):
     (ada,) = net.attach(ada=1)
     ada.publish("v1", retain=True)
@@ -47,8 +47,9 @@ def test_a_message_that_one_station_accepts_and_another_refuses_is_retained_ever
 
 
 @pytest.mark.parametrize("is_absent", [False, True])
-def test_a_refused_message_is_not_kept_for_a_subscriber_whose_station_omits_it(make_net, is_absent):
-    net = make_net(1, 2, 3, copies=1)
+@pytest.mark.parametrize("copies", [AUTO_COPIES, 1], ids=["auto", "one"])
+def test_a_refused_message_is_not_kept_for_a_subscriber_whose_station_omits_it(make_net, copies, is_absent):
+    net = make_net(1, 2, 3, copies=copies)
     ada, reader = net.attach(ada=1, reader=3)
     reader.subscribe()
     net.run(SECOND)
@@ -63,8 +64,11 @@ def test_a_refused_message_is_not_kept_for_a_subscriber_whose_station_omits_it(m
 
 @pytest.mark.parametrize("partition", [0, 3 * COLLECTED])
 @pytest.mark.parametrize("absence", [0, 3 * COLLECTED])
-def test_a_refused_message_does_not_accompany_a_subscription_ahead_of_its_predecessor(make_net, partition, absence):
-    net = make_net(1, 2, 3, copies=1)
+@pytest.mark.parametrize("copies", [AUTO_COPIES, 1], ids=["auto", "one"])
+def test_a_refused_message_does_not_accompany_a_subscription_ahead_of_its_predecessor(
+    make_net, copies, partition, absence
+):
+    net = make_net(1, 2, 3, copies=copies)
     ada, reader = net.attach(ada=1, reader=2)
     reader.misses = (Msg,)
     reader.subscribe()
@@ -82,7 +86,7 @@ def test_a_refused_message_does_not_accompany_a_subscription_ahead_of_its_predec
     assert reader.got == ["+t", "before"]
 
 
-@pytest.mark.rules("peer_clocks_ignored", copies=1)
+@pytest.mark.rules("peer_clocks_ignored")
 def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
     net.skews[1] = 600 * SECOND
     for slot in (2, 3):
@@ -96,6 +100,21 @@ def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
     assert {fault.event for fault in net.faults if fault.level == "alarm"} == {"live-refused"}
     net.faults.clear()
     assert retained_everywhere(net) == [["=v3"]] * 3
+
+
+@pytest.mark.rules("refused_timestamp_ignored")
+def test_a_refused_copy_of_a_message_does_not_outrank_the_answer_to_a_later_one(net):
+    net.skews[1] = 60 * SECOND
+    ada, bob = net.attach(ada=1, bob=2)
+    cut_off(net, 1)
+    configure(net, 2, 3, mute=[ada])
+    net.run(SECOND)
+    resend_at(net, ada, 2, "old")
+    ada.send("your turn", to="bob")
+    assert bob.got == ["your turn"]
+    bob.publish("new", retain=True)
+    net.faults.clear()
+    assert retained_everywhere(net) == [["=new"]] * 3
 
 
 def test_a_host_cannot_push_the_clocks_along(net):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from roamcast.middleware.custody.retention_limits import RetentionLimits
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.state.host_rules import after_change
@@ -22,11 +20,10 @@ def changes(net, host):
     return [len(core.station.registry.state(host.number).changes) for core in net.cores.values()]
 
 
-@pytest.mark.parametrize("old", ["", "w"], ids=["current", "old"])
-def test_changes_beyond_the_limit_wait_until_the_host_reads(old):
+def test_changes_beyond_the_limit_wait_until_the_host_reads():
     net = Group(1, 2, 3, subscription_changes_max=LIMIT)
     configure(net)
-    w, reader = net.attach(old, w=1, reader=1)
+    w, reader = net.attach(w=1, reader=1)
     w.acknowledges = False
     subscribe(w, 2 * LIMIT + 1)
     w.send("later", "reader")

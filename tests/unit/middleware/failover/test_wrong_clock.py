@@ -27,12 +27,12 @@ def judge(net: Group, state: ClockState) -> None:
 
 def test_hosts_that_can_fail_over_are_kept_away_and_the_others_are_served():
     net = Group(1, 2, 3)
-    a, old = net.attach("b", a=1, b=1)
+    a, tokenless = net.attach("b", a=1, b=1)
     judge(net, WRONG)
     assert a.station in (2, 3)
-    old.send("served", to="a")
+    tokenless.send("served", to="a")
     net.wait_for(lambda: a.got == ["served"])
-    assert old.station == 1
+    assert tokenless.station == 1
     a.move(1)
     net.run(3 * SECOND)
     assert a.station != 1
@@ -72,7 +72,7 @@ def test_no_host_expires_until_the_clock_is_trusted(state, limit):
 
 
 def test_a_wrong_time_that_was_in_use_is_replaced_in_sessions_and_absences():
-    net = Group(1, 2, 3, failover=False)
+    net = Group(1, 2, 3, tokenless="present")
     present, absent = net.attach(present=1, absent=1)
     net.skews[1] = -HOUR
     absent.suspend()

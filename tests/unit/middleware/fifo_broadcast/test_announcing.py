@@ -27,7 +27,7 @@ def test_lone_messages_cost_eight_stations_one_round_of_claims_per_second(eight)
         eight.submit(1)
         eight.run(50 * MS)
     assert len(eight.sent_of(DataBatch)) == 40 * 7
-    assert len(eight.sent_of(Claims)) == 2 * 8 * 7
+    assert len(eight.sent_of(Claims)) == 40 * 7 + 2 * 8 * 7, "a report of each copy to the origin, and two rounds"
     eight.run(3 * SECOND)
     assert all(entity.known_stable[1] == 41 for entity in eight.up.values())
     assert not any(claims.want for claims in eight.sent_of(Claims)), "a delayed acknowledgement is not overdue"
@@ -66,14 +66,14 @@ def test_a_lost_last_entry_is_repaired_after_one_interval(eight):
     assert [eight.stored(slot, 1) for slot in eight.up] == [2] * 8
 
 
-def test_a_stopped_station_does_not_make_the_others_acknowledge_every_message(eight):
+def test_a_stopped_station_does_not_make_the_others_send_a_round_for_every_message(eight):
     eight.stop(8)
     for entity in eight.up.values():
         entity.disconnected.add(8)
     for _ in range(20):
         eight.submit(1)
         eight.run(50 * MS)
-    assert len(eight.sent_of(Claims)) == 7 * 7
+    assert len(eight.sent_of(Claims)) == 20 * 6 + 7 * 7, "a report of each copy to the origin, and one round"
 
 
 def test_a_station_reports_its_silent_peers_in_a_form_that_the_wire_accepts(make_group):

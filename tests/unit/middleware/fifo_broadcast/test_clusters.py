@@ -33,6 +33,9 @@ SHAPES = {
     "unlisted stations": (TWO, 6),
 }
 
+ACROSS = 5 * SECOND
+"""The time in which a level crosses all clusters and returns, in rounds of CLAIMS that wait for up to a second."""
+
 Make = Callable[..., "Group"]
 
 
@@ -57,11 +60,11 @@ def test_an_entry_is_stable_only_once_every_station_has_it(make_group: Make, nam
             group.run(SECOND)
             group.lose = lambda source, target, frame, o=origin, b=behind: target == b and is_rows(frame, o)
             group.submit(origin)
-            group.run(SECOND)
+            group.run(2 * SECOND)
             assert not group.stored(behind, origin)
             assert not [slot for slot in slots if group.up[slot].stable[origin]], (origin, behind)
             group.lose = lambda source, target, frame: False
-            group.run(4 * SECOND)
+            group.run(2 * SECOND + ACROSS)
             assert {group.up[slot].known_stable[origin] for slot in slots} == {1}, (origin, behind)
 
 
@@ -265,7 +268,7 @@ def test_entries_from_the_wrong_gateway_are_refused(make_group: Make, make_row: 
 def test_the_layout_changes_while_entries_are_in_transit(make_group: Make) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO)
     group.submit(1, 3)
-    group.run(SECOND)
+    group.run(ACROSS)
     stable = group.up[5].stable[1]
     assert stable == 3
     other = Layout(((1, 4, 2), (4, 3, 5)))
@@ -275,7 +278,7 @@ def test_the_layout_changes_while_entries_are_in_transit(make_group: Make) -> No
             group.submit(slot, send=False)
             assert group.up[5].stable[1] >= stable, "the level never decreases"
             group.run(5 * MS)
-        group.run(3 * SECOND)
+        group.run(ACROSS)
         assert len({tuple(entity.known_stable) for entity in group.up.values()}) == 1
         assert group.up[5].known_stable[1] == group.stored(1, 1)
         stable = group.up[5].stable[1]
@@ -291,7 +294,7 @@ def test_a_report_for_another_layout_is_ignored(make_group: Make, mutants: froze
     group.lose = lambda source, target, frame: target == 5
     group.run(SECOND)
     group.submit(1)
-    group.run(SECOND)
+    group.run(ACROSS)
     assert [group.stored(slot, 1) for slot in (2, 3, 4, 5)] == [1, 1, 1, 0]
     assert group.up[1].stable[1] == stable
 
@@ -329,13 +332,13 @@ def test_a_view_reaches_far_stations_despite_loss(make_group: Make, mutants: fro
 def test_the_log_is_kept_for_a_host_in_another_cluster(make_group: Make, mutants: frozenset[str], dropped: int) -> None:
     group = make_group(1, 2, 3, 4, 5, layout=TWO, mutants=mutants)
     group.submit(1)
-    group.run(SECOND)
+    group.run(ACROSS)
     for slot in (1, 2, 3, 4):
         group.up[slot].announce_reduce((0, 1, 0, 0, 0, 0))
-    group.run(SECOND)
+    group.run(ACROSS)
     assert [group.up[slot].reduce.minima[1] for slot in group.slots] == [dropped, 0, 0, 0, 0], "5 needs it still"
     group.up[5].announce_reduce((0, 1, 0, 0, 0, 0))
-    group.run(SECOND)
+    group.run(ACROSS)
     assert [group.up[slot].reduce.minima[1] for slot in group.slots] == [1] * 5
 
 

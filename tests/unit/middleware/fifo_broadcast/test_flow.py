@@ -88,7 +88,7 @@ def test_a_station_that_is_down_is_not_polled_faster_than_the_heartbeat(make_gro
     group.sent.clear()
     group.run(60 * SECOND)
     for slot in (1, 2):
-        assert len(group.sent_of(Claims, slot)) // 2 <= 60 // 5 + 1
+        assert len(group.sent_of(Claims, slot)) // 2 <= 60 * SECOND // group.settings.heartbeat + 1
 
 
 def test_full_claims_again_every_heartbeat(make_group):

@@ -24,14 +24,14 @@ def test_a_last_entry_lost_by_all_is_found_by_the_poll(make_group):
     assert [group.stored(slot, 1) for slot in group.slots] == [1, 1, 1]
 
 
-def test_mutant_no_poll_never_repairs_the_last_entry(make_group):
+def test_mutant_no_poll_leaves_the_last_entry_to_the_heartbeat(make_group):
     group = make_group(1, 2, 3, mutants=frozenset({"no_poll"}))
     group.run(SECOND)
     group.lose = lambda source, target, frame: True
     group.submit(1)
     group.run(100 * MS)
     group.lose = lambda source, target, frame: False
-    group.run(SECOND)
+    group.run(group.settings.heartbeat // 2)
     assert [group.stored(slot, 1) for slot in group.slots] == [1, 0, 0]
 
 

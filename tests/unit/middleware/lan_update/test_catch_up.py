@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from roamcast.middleware.model.config_records import LanImage
@@ -148,22 +146,3 @@ def test_two_new_nodes_do_not_take_each_other_for_complete(make_lan):
     assert count(lan, "c") == len(KEYS)
     lan.run(lan.settings.exchange_interval)
     assert lan.is_equal() and not any(image.incomplete for image in lan.images.values())
-
-
-@pytest.mark.parametrize("is_giving", [False, True])
-def test_the_packets_of_an_older_peer_show_when_a_transfer_is_over(make_lan, is_giving):
-    lan = missed(make_lan, "b", "c")
-    deliver = lan.deliver_packet
-    lan.deliver_packet = lambda source, target, packet: deliver(source, target, replace(packet, progress=None))
-    lan.delay = 10 * MS
-    lan.start("c")
-    current, older = ("a", "c") if is_giving else ("c", "a")
-    catch_up = lan.up[current].catch_up
-    lan.act(current, lambda node: catch_up.set_older(older, True))
-    lan.act(older, lambda node: node.catch_up.set_older(current, True))
-    offer = lan.act(current, lambda node: catch_up.offer())
-    for _ in range(500):
-        lan.run(10 * MS)
-        is_done = older not in (catch_up.lacking(offer) if is_giving else catch_up.behind())
-        assert not is_done or count(lan, "c") == len(KEYS)
-    assert is_done

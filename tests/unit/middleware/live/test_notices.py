@@ -36,7 +36,7 @@ def waits(net, b):
     net.deliver()
 
 
-@pytest.mark.rules(copies=2)
+@pytest.mark.rules()
 def test_the_sender_learns_that_a_message_expired(net, live_trio):
     """A tagged message passes its deadline, or delta, before its predecessor arrives."""
     a, b, _ = live_trio
@@ -49,7 +49,7 @@ def test_the_sender_learns_that_a_message_expired(net, live_trio):
     assert a.got == [b"row", b"*y", b"*z"] and refusals(b) == [("expired", 1)]
 
 
-@pytest.mark.rules(copies=2)
+@pytest.mark.rules()
 def test_the_sender_learns_that_a_predecessor_never_arrived(net, live_trio):
     a, b, c = live_trio
     waits(net, b)
@@ -60,7 +60,7 @@ def test_the_sender_learns_that_a_predecessor_never_arrived(net, live_trio):
     assert a.got == [b"row"] and c.got == [b"row", b"*x", b"*y"] and refusals(b) == [("behind", 1)]
 
 
-@pytest.mark.rules("live_own", copies=2)
+@pytest.mark.rules("live_own")
 def test_the_sender_learns_that_a_message_was_overtaken(net, live_trio):
     """While x waits at 1, c arrives there with the later live message y."""
     a, b, c = live_trio
@@ -78,7 +78,7 @@ def test_the_sender_learns_that_a_message_was_overtaken(net, live_trio):
     assert (a.got, c.got) == ([b"row"], [b"*y", b"row"])
 
 
-@pytest.mark.rules("live_told", copies=2)
+@pytest.mark.rules("live_told")
 def test_no_other_session_is_notified(net, live_trio):
     """This also holds if the host has attached again on the same connection."""
     _, b, _ = live_trio

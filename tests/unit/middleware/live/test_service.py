@@ -197,7 +197,7 @@ def test_a_handoff_repeats_nothing(net, live_trio):
     assert b.got == [b"*x"] and c.got == []
 
 
-@pytest.mark.rules("no_sent")
+@pytest.mark.rules("past_not_awaited")
 def test_a_host_that_is_ahead_of_the_log_gets_no_live_messages(net, live_trio):
     """b has received an entry at 2 without acknowledging it, and moves to 3, which lacks it and its predecessor x."""
     a, b, c = live_trio
@@ -298,7 +298,7 @@ def test_a_message_expired_by_a_fast_clock_does_not_follow_its_successor(net, li
     assert c.got == [b"*y"] and counts(net, 3)["overtaken"] == 1
 
 
-@pytest.mark.rules(copies=2)
+@pytest.mark.rules()
 def test_a_handoff_does_not_repeat_a_message_that_waits_at_its_origin(net, live_trio):
     """x waits at 1 for the second copy of an entry. c receives both at 3, and moves to 1."""
     a, b, c = live_trio

@@ -8,26 +8,20 @@ import pytest
 
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.host_frames import Ask, Seen, Welcome
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import DurableState
 
+with_one_copy = pytest.mark.parametrize("copies", [1], ids=["one copy"])
+
 
 class Membership:
-    """A mixin for `Net` that handles membership effects and performs operators' commands.
-
-    A loss is not announced to all hosts, as in a group that still has a station of release 0.2.0. A gap therefore
-    shows that this host's backlog was discarded. ../failover/test_losses.py and the simulator cover the announcement.
-    """
+    """A mixin for `Net` that handles membership effects and performs operators' commands."""
 
     def __init__(self, *slots: int, **options: Any) -> None:
         self.groups: list[tuple[int, fx.GroupEffect]] = []
         """(slot, effect) of all membership effects so far."""
         super().__init__(*slots, **options)
-
-    def start(self, slot: int, linked: bool = True) -> None:
-        super().start(slot, linked)
-        self.cores[slot].set_outdated([slot])
 
     def _perform(self, slot: int, effect: fx.Effect) -> None:
         if not isinstance(effect, fx.GroupEffect):
@@ -96,12 +90,14 @@ class Membership:
         )
 
     def admit(self, host: Any, slot: int, **fields: Any) -> Welcome:
-        """Attach the host of a lost station, and answer ASK with `seen(host, **fields)`."""
+        """Attach the host of a lost station, and answer ASK with `seen(host, **fields)` if it has no token."""
+        has_token = host.token is not None
         host.hello(slot)
         self.deliver()
-        assert host.frames(Ask)
-        host.transmit(self.seen(host, **fields))
-        self.deliver()
+        assert bool(host.frames(Ask)) is not has_token
+        if not has_token:
+            host.transmit(self.seen(host, **fields))
+            self.deliver()
         return host.last_frame(Welcome)
 
 
@@ -111,9 +107,15 @@ def make_net(make_net: type) -> Any:
 
 
 @pytest.fixture
-def three(make_net: Any) -> Any:
+def copies() -> int:
+    """The setting for `three`. Tests that need an entry which only one station has use `with_one_copy`."""
+    return AUTO_COPIES
+
+
+@pytest.fixture
+def three(make_net: Any, copies: int, tokenless: str) -> Any:
     """Three stations; host a at the first, w and its messages at the second."""
-    net = make_net(1, 2, 3)
+    net = make_net(1, 2, 3, copies=copies, tokenless=tokenless)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)

@@ -228,4 +228,4 @@ def test_serving_early_is_what_the_wait_prevents(duo):
         net.run(SECOND)
         a.hello(3)
         net.deliver()
-        assert isinstance(a.received[0], answer)
+        assert isinstance(a.frames(Move | Welcome)[0], answer)

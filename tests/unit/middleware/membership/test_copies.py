@@ -15,8 +15,8 @@ MUTANTS = [(), ("no_copies",)]
 def alone(make_net):
     """A factory of two stations, with hosts a and b at the first, whose entries no longer reach the second."""
 
-    def build(*mutants: str, copies: int = 2):
-        net = make_net(1, 2, copies=copies, mutants=mutants)
+    def build(*mutants: str, copies: int = 2, tokenless: str = ""):
+        net = make_net(1, 2, copies=copies, mutants=mutants, tokenless=tokenless)
         a, b = net.enrol("a"), net.enrol("b")
         for host in (a, b):
             host.attach(1)
@@ -42,7 +42,7 @@ def test_nothing_is_acknowledged_or_delivered_before_the_second_copy(alone, muta
     assert a.last_frame(Uack).last_number == 1
 
 
-def test_one_copy_is_enough_by_default(alone):
+def test_with_one_copy_nothing_waits_for_a_peer(alone):
     _, a, b = alone(copies=1)
     a.send(b"x")
     assert b.got == [b"x"]
@@ -60,8 +60,8 @@ def test_of_several_those_that_have_a_copy_are_acknowledged_at_once(alone):
     assert a.last_frame(Uack).last_number == 1
 
 
-def test_a_host_is_not_admitted_elsewhere_while_its_messages_are_unreplicated(alone):
-    net, a, _ = alone()
+def test_a_host_without_a_token_is_not_admitted_elsewhere_while_its_messages_are_unreplicated(alone):
+    net, a, _ = alone(tokenless="a")
     a.send(b"x")
     a.hello(2)
     net.run(5 * SECOND)
@@ -110,7 +110,7 @@ def test_the_last_station_counts_its_own_copy_alone(alone):
 
 
 def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
-    net = make_net(1, 2, 3, copies=2)
+    net = make_net(1, 2, 3)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     for host, slot in ((a, 1), (w, 2)):
         host.attach(slot)
@@ -130,7 +130,7 @@ def test_the_loss_of_one_station_loses_nothing_that_was_acknowledged(make_net):
 
 
 def test_a_late_first_hello_is_no_join_though_the_binding_has_no_copy_yet(make_net):
-    net = make_net(1, 2, copies=2)
+    net = make_net(1, 2)
     net.run(2 * SECOND)
     c = net.enrol("c")
     net.run(2 * SECOND)

@@ -10,6 +10,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, Nack
 from tests.mutation.harness import use_mutants
 from tests.unit.middleware.delivery.stored import backlog, kept
+from tests.unit.middleware.membership.conftest import with_one_copy
 
 
 def finals(net) -> list[dict]:
@@ -130,6 +131,7 @@ def test_a_removed_station_halts(three, told_by):
     assert [slot for slot, _ in net.group_effects(fx.Halt)] == [1]
 
 
+@with_one_copy
 def test_a_removal_is_durable_before_the_claims_that_name_it_are_used(three):
     """The simulator detects this too, with the disk fault late:PutView."""
     net, *_ = three

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from roamcast.middleware.model.effects import HandedOver, Notice
@@ -11,6 +9,7 @@ from roamcast.middleware.model.host_frames import Msg, NoSession, Welcome
 from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from roamcast.middleware.model.station_frames import Adopt, Body, DataBatch, Keep, Kept, Pull
 from tests.unit.middleware.delivery.stored import backlog, entries, header_only, kept
+from tests.unit.middleware.fake_host import GAP
 
 LARGE = b"x" * 400
 
@@ -20,12 +19,25 @@ def alarms(net) -> list[str]:
     return [fault.event for fault in net.faults if isinstance(fault, Notice) and fault.level == "alarm"]
 
 
+def follow(net, host) -> None:
+    """Attach again if the station has ended the session to report a loss, as an agent does."""
+    if host.frames(NoSession):
+        host.arrive(host.last)
+
+
+def read_all(net, host) -> None:
+    """Attach at station 4, and stay attached."""
+    host.arrive(4)
+    net.run(5 * SECOND)
+    follow(net, host)
+
+
 @pytest.fixture
 def world(make_net):
-    """A factory of four stations: w sends at 1, b was enrolled and last sent at 2, and c is at 3."""
+    """A factory of four stations: w sends at 1, b is at 2, which gets the bodies, and c is at 3."""
 
     def build(*mutants: str, slots: tuple[int, ...] = (1, 2, 3, 4), **settings: int):
-        net = make_net(*slots, lean_bytes=300, mutants=mutants, **settings)
+        net = make_net(*slots, bodies_to={2}, mutants=mutants, **settings)
         w, b = net.enrol("w"), net.enrol("b", home=2)
         w.arrive(1)
         b.arrive(2)
@@ -41,13 +53,12 @@ def world(make_net):
 # ---- the origin is lost ----
 
 
-@pytest.mark.parametrize(("mutants", "got"), [((), [LARGE, b"after"]), (("one_lacks",), [b"after"])])
+@pytest.mark.parametrize(("mutants", "got"), [((), [LARGE, b"after"]), (("one_lacks",), [GAP, b"after"])])
 def test_another_station_has_the_body_of_a_lost_one(world, mutants, got):
     """The stations are asked in turn: the fourth lacks the body, and the second has it."""
     net, w, b = world(*mutants)
     b.misses = (Msg,)
-    w.send(LARGE, "b")
-    w.ack()
+    w.write(LARGE, to="b")
     net.run(SECOND)
     b.misses = ()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Body) and target != 4 and source != 4
@@ -57,9 +68,11 @@ def test_another_station_has_the_body_of_a_lost_one(world, mutants, got):
     net.run(3 * SECOND)
     net.lose = lambda *flight: False
     net.run(20 * SECOND)
+    for host in (b, net.hosts["c"]):
+        follow(net, host)
     net.hosts["c"].send(b"after", "b")
     net.run(SECOND)
-    assert b.entries() == got
+    assert b.got == [b"here", *got]
     assert alarms(net) == (["body-lost"] if mutants else [])
 
 
@@ -96,7 +109,11 @@ def test_a_body_that_no_remaining_station_has_is_declared_lost_with_an_alarm(gon
     net.release()
     net.run(30 * SECOND)
     assert alarms(net) == ["body-lost"]
-    assert b.entries() == [b"after"]
+    for host in (b, net.hosts["c"]):
+        follow(net, host)
+    net.hosts["c"].resend()
+    net.run(SECOND)
+    assert b.got[1:] == [GAP, b"after"]
     fault = next(fault for fault in net.faults if isinstance(fault, Notice) and fault.event == "body-lost")
     assert (fault.fields["sender"], fault.fields["host"]) == ("w", "b")
     b.ack()
@@ -125,7 +142,7 @@ def test_an_answer_from_before_a_membership_change_does_not_count(gone):
 
 
 def test_the_last_station_declares_a_body_lost_by_itself(world):
-    net, w, b = world(slots=(1, 2, 3))
+    net, w, b = world(slots=(1, 2, 3), tokenless="b")
     b.misses = (Msg,)
     w.send(LARGE, "b")
     net.run(12 * SECOND)
@@ -143,19 +160,21 @@ def test_the_last_station_declares_a_body_lost_by_itself(world):
 def test_the_recipient_of_a_lost_body_gets_a_gap_but_its_receipt_stays_stored(world):
     """Both hosts use the first station, so no other has the body. All stations have the header."""
     net, w, b = world()
-    for slot in net.cores:
-        net.tick(slot, lambda core: core.set_outdated([]))
+    net.bodies_to = ()
     b.arrive(1)
     b.cut()
     w.send(LARGE, "b")
     net.run(SECOND)
     net.lose_station(1)
-    to_sender = net.admit(w, 2, stands=((2, 1),), stored=(1,))
+    net.admit(w, 2, stands=((2, 1),), stored=(1,))
     w.send(b"after", "b")
     net.admit(b, 3, stands=((2, 1),))
     net.run(10 * SECOND)
+    for host in (b, w):
+        follow(net, host)
     assert alarms(net) == ["body-lost"]
     assert b.got == [b"here", b"<gap>", b"after"]
+    to_sender = w.last_frame(Welcome)
     assert (to_sender.gap, to_sender.absent, to_sender.absent_from) == (True, (), 0)
 
 
@@ -212,7 +231,7 @@ def test_a_body_sent_during_a_handover_is_kept_for_the_absent_host(world, is_ado
 def test_a_retiring_station_hands_over_its_bodies(world, mutants, seconds):
     """Station 1 retires with a message for b, whose station has only the header and cannot fetch the body."""
     net, w, b = world(*mutants, slots=(1, 2, 3))
-    net.cores[1].station.fifo.body_to = lambda row: frozenset()
+    net.bodies_to = ()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Body) and 2 in (source, target)
     w.send(LARGE, "b")
     w.arrive(3)
@@ -231,7 +250,7 @@ def test_a_retiring_station_hands_over_its_bodies(world, mutants, seconds):
 def test_outstanding_bodies_are_reported_and_offered_again_to_another_successor(world):
     net, w, b = world()
     b.misses = (Msg,)
-    net.cores[1].station.fifo.body_to = lambda row: frozenset()
+    net.bodies_to = ()
     net.lose = lambda source, target, frame: isinstance(frame, Pull | Kept)
     w.send(LARGE, "b")
     w.arrive(3)
@@ -251,7 +270,7 @@ def test_outstanding_bodies_are_reported_and_offered_again_to_another_successor(
 
 def test_a_joining_station_gets_header_only_entries_unchanged(world):
     net, w, b = world(slots=(1, 2))
-    net.cores[1].station.fifo.body_to = lambda row: frozenset()
+    net.bodies_to = ()
     net.lose = lambda source, target, frame: isinstance(frame, Pull)
     w.send(LARGE, "b")
     net.run(SECOND)
@@ -278,37 +297,24 @@ def test_entries_of_a_lost_station_are_fetched_with_or_without_their_body(world)
     assert len(header_only(net, 4)) == len(header_only(net, 3)) == 1
 
 
-# ---- bodies from before a change to two copies ----
+# ---- bodies without a second copy ----
 
 
 @pytest.fixture
 def raised(world):
-    """As `world`, with a body for the absent b at stations 1 and `holder`. The group has since gone to `copies`."""
+    """As `world`, with a body for the absent b at stations 1 and `holder`."""
 
-    def build(holder: int, copies: int = 2):
-        net, w, b = world()
-        for slot in net.cores:
-            net.tick(slot, lambda core: core.set_outdated([]))
+    def build(holder: int, copies: int = AUTO_COPIES):
+        net, w, b = world(copies=copies)
         b.arrive(4)
         b.cut()
-        net.cores[1].station.fifo.body_to = lambda row: frozenset({holder}) if row.size >= len(LARGE) else None
+        net.bodies_to = {holder}
         w.write(LARGE, b"after", to="b")
         w.arrive(3)
-        net.settings = replace(net.settings, copies=copies)
-        for slot in net.cores:
-            net.tick(slot, lambda core: core.configure(net.settings))
         net.run(30 * SECOND)
         return net, b
 
     return build
-
-
-def read_all(net, host) -> None:
-    """Attach at station 4, and again if the station ends the session, as an agent does."""
-    host.arrive(4)
-    net.run(5 * SECOND)
-    if host.frames(NoSession):
-        host.arrive(4)
 
 
 @pytest.mark.parametrize("copies", [2, AUTO_COPIES], ids=["two", "auto"])
@@ -365,7 +371,6 @@ def test_the_gap_for_a_lost_body_survives_a_restart(raised, slot):
     net.run(5 * SECOND)
     net.crash(4)
     net.start(4)
-    net.tick(4, lambda core: core.set_outdated([]))
     b.arrive(slot)
     net.run(5 * SECOND)
     assert b.got == [b"here", b"<gap>", b"after"]

@@ -28,6 +28,7 @@ from roamcast.middleware.model.writes import HostEntry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import HLC_LIMIT
 from roamcast.middleware.state.stream_state import StreamState
+from tests.unit.middleware.custody.fixtures import without_token
 
 SLOT = 1_023
 COUNTER = (1 << 40) - 1
@@ -135,6 +136,7 @@ def test_a_successor_keeps_serving_after_adopting_impossible_vectors(three):
     assert net.cores[3].station.table.origins[2].stored == net.disks[2].streams[2].stored
 
 
+@without_token
 @pytest.mark.parametrize(
     "frame",
     [
@@ -157,6 +159,7 @@ def test_seen_with_entries_that_do_not_exist_is_refused(three, frame):
     assert net.records(2, a) == []
 
 
+@without_token
 def test_unknown_slots_in_seen_are_ignored(three):
     net, a, _ = three
     a.cut()
@@ -168,6 +171,7 @@ def test_unknown_slots_in_seen_are_ignored(three):
     assert len(net.records(2, a)[0].base) == net.cores[2].station.table.width
 
 
+@without_token
 def test_an_unexpected_seen_is_ignored(three):
     net, a, w = three
     before = len(a.received)

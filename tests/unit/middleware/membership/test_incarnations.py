@@ -7,7 +7,10 @@ import pytest
 from roamcast.middleware.model.host_frames import Msg, Reset, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch, State
+from tests.unit.middleware.custody.fixtures import with_and_without_token, without_token
+from tests.unit.middleware.fake_host import GAP
 from tests.unit.middleware.incarnations import newest
+from tests.unit.middleware.membership.conftest import with_one_copy
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -16,7 +19,7 @@ def test_a_host_whose_binding_was_lost_while_it_waited_is_bound_again(make_net, 
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.hello(2)
-    net.run(SECOND)
+    net.run(net.settings.failover_timeout // 2)
     assert not a.frames(Welcome)
     net.lose_station(1)
     if restarts:
@@ -30,8 +33,9 @@ def test_a_host_whose_binding_was_lost_while_it_waited_is_bound_again(make_net, 
     assert (a.last_frame(Welcome).last_number, a.got) == (1, [b"m"])
 
 
-def test_the_admitting_station_repeats_the_binding_of_a_host_of_the_lost_station(make_net):
-    net = make_net(1, 2, 3)
+@with_and_without_token
+def test_the_admitting_station_repeats_the_binding_of_a_host_of_the_lost_station(make_net, tokenless):
+    net = make_net(1, 2, 3, copies=1, tokenless=tokenless)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.arrive(1)
@@ -123,6 +127,8 @@ def place(net, slot: int, host) -> int:
     return net.disks[slot].hosts[host.number].join_order
 
 
+@with_and_without_token
+@with_one_copy
 def test_an_incarnation_whose_join_was_lost_with_a_station_is_the_newest_again(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -137,9 +143,10 @@ def test_an_incarnation_whose_join_was_lost_with_a_station_is_the_newest_again(t
     w.write(b"x", to="a")
     assert newest(net, a) == [a.incarnation] * 2
     assert place(net, 2, a) == place(net, 3, a) > order > 0
-    assert a.got == [b"x"]
+    assert a.got == [GAP, GAP, b"x"], "station 2 has crashed before the host confirmed the first notice"
 
 
+@with_and_without_token
 def test_the_host_of_a_lost_station_keeps_its_join_order(three):
     net, a, _ = three
     a.renew()
@@ -152,8 +159,9 @@ def test_the_host_of_a_lost_station_keeps_its_join_order(three):
     assert net.cores[2].station.session_of(record).order == place(net, 2, a) == place(net, 1, a) > 0
 
 
-def test_an_incarnation_whose_binding_was_lost_is_superseded_by_a_later_one(make_net):
-    net = make_net(1, 2, 3)
+@with_and_without_token
+def test_an_incarnation_whose_binding_was_lost_is_superseded_by_a_later_one(make_net, tokenless):
+    net = make_net(1, 2, 3, copies=1, tokenless=tokenless)
     a = net.enrol("a")
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
     a.arrive(1)
@@ -167,6 +175,7 @@ def test_an_incarnation_whose_binding_was_lost_is_superseded_by_a_later_one(make
     assert net.records(2, a) == []
 
 
+@without_token
 def test_a_newer_incarnation_is_not_superseded_by_the_known_one(three):
     """Its JOIN entry has not arrived yet."""
     net, a, _ = three
@@ -254,6 +263,6 @@ def test_no_substitute_assigns_join_orders_while_a_removal_is_not_final(make_net
     a.hello(3)
     net.lose = lambda *flight: False
     net.run(20 * SECOND)
-    a.ack()
+    a.arrive(3)
     net.run(5 * SECOND)
     assert newest(net, a) == [a.incarnation] * 2

@@ -90,7 +90,7 @@ def test_a_successor_rewrites_few_records_in_each_tick(make_net, monkeypatch):
 
 def test_a_host_can_move_away_after_its_record_was_prepared(make_net, monkeypatch):
     monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
-    net = make_net(1, 2)
+    net = make_net(1, 2, tokenless="h39")
     *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
     bob.arrive(2)
     ada.arrive(1)
@@ -129,7 +129,7 @@ def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed
 
 def test_a_retirement_during_the_transfer_of_a_spool_doubles_nothing(make_net, monkeypatch):
     monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
-    net = make_net(1, 2, 3)
+    net = make_net(1, 2, 3, tokenless="ada")
     for number in range(30):
         net.enrol(f"h{number}")
     bob, ada = net.enrol("bob", home=2), net.enrol("ada", home=3)

@@ -7,14 +7,18 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.host_frames import Ask, Msg, Refused, Seen, Welcome
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.host_frames import Ask, Msg, NoSession, Refused, Seen, Welcome
+from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.custody.fixtures import with_and_without_token, without_token
 from tests.unit.middleware.custody.on_topics import TOPIC, configure, subscribe
 from tests.unit.middleware.delivery.stored import backlog, kept
+from tests.unit.middleware.fake_host import GAP
+from tests.unit.middleware.membership.conftest import with_one_copy
 
 
+@with_and_without_token
 def test_hosts_of_the_lost_station_have_everything_once(three):
     net, a, w = three
     w.write(b"had")
@@ -34,6 +38,7 @@ def test_hosts_of_the_lost_station_have_everything_once(three):
     assert kept(net) == 0
 
 
+@with_and_without_token
 @pytest.mark.parametrize(("mutants", "waiting"), [((), [b"x"]), (("no_guard",), [])])
 def test_messages_are_kept_for_its_hosts_until_they_are_released(three, mutants, waiting):
     net, a, w = three
@@ -50,6 +55,7 @@ def test_messages_are_kept_for_its_hosts_until_they_are_released(three, mutants,
     assert a.got == [b"<gap>", b"y"]
 
 
+@with_and_without_token
 def test_a_sleeping_host_keeps_its_backlog(three):
     net, a, w = three
     a.cut()
@@ -63,6 +69,33 @@ def test_a_sleeping_host_keeps_its_backlog(three):
     assert a.got == [b"all", b"direct", b"later"]
 
 
+@with_and_without_token
+@pytest.mark.parametrize(
+    ("slots", "copies", "notices"),
+    [((1, 2, 3), AUTO_COPIES, []), ((1, 2), AUTO_COPIES, [GAP]), ((1, 2, 3), 1, [GAP])],
+    ids=["three stations", "a pair", "one copy"],
+)
+def test_all_hosts_get_a_notice_if_the_lost_station_may_have_had_the_only_copy(
+    make_net, tokenless, slots, copies, notices
+):
+    """The notice comes once, and discards no backlog."""
+    net = make_net(*slots, copies=copies, tokenless=tokenless)
+    a, w = net.enrol("a"), net.enrol("w", home=2)
+    a.arrive(1)
+    w.arrive(2)
+    a.cut()
+    w.write(b"waiting", to="a")
+    net.run(12 * SECOND)
+    net.lose_station(1)
+    assert bool(w.frames(NoSession)) == bool(notices)
+    net.admit(a, 2, stands=((2, 0),))
+    a.ack()
+    for host in (a, w, a, w):
+        host.arrive(slots[-1])
+    assert (a.got, w.got) == ([*notices, b"waiting"], notices)
+
+
+@without_token
 def test_a_host_without_a_token_is_told_to_subscribe_again(three):
     net, a, w = three
     configure(net)
@@ -71,11 +104,14 @@ def test_a_host_without_a_token_is_told_to_subscribe_again(three):
     net.lose_station(1)
     net.admit(a, 2, stands=((2, 0),))
     w.publish(TOPIC, "t", b"unheard")
+    net.deliver()
     subscribe(net, a)
     w.publish(TOPIC, "t", b"m")
+    net.deliver()
     assert a.got == [b"+t", b"~", b"+t", b"m"]
 
 
+@without_token
 def test_a_host_that_never_learned_its_vector_starts_at_the_end(three):
     net, a, w = three
     a.cut()
@@ -89,6 +125,7 @@ def test_a_host_that_never_learned_its_vector_starts_at_the_end(three):
     assert a.got == [b"<gap>"]
 
 
+@without_token
 def test_messages_of_the_host_that_no_station_has_are_reported(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -104,6 +141,7 @@ def test_messages_of_the_host_that_no_station_has_are_reported(three):
     assert w.got == [b"next"]
 
 
+@with_and_without_token
 @pytest.mark.parametrize(("mutants", "absent"), [((), ()), (("no_taken",), (1,))])
 def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent):
     net, a, w = three
@@ -120,6 +158,8 @@ def test_what_was_delivered_and_dropped_is_not_sent_again(three, mutants, absent
     assert (welcome.last_number, welcome.absent) == (1, absent)
 
 
+@with_one_copy
+@without_token
 def test_a_host_that_waits_for_its_own_message_is_told_of_the_loss_until_it_has_heard(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -136,7 +176,8 @@ def test_a_host_that_waits_for_its_own_message_is_told_of_the_loss_until_it_has_
     assert net.admit(a, 3, stored=(1,)).absent == (1,)
     a.write(b"next")
     assert a.attach(2).absent == ()
-    assert w.got == [b"next"]
+    w.arrive(2)
+    assert w.got == [GAP, b"next"]
 
 
 def test_a_host_that_has_passed_through_the_lost_station_leaves_no_record_behind(three):
@@ -161,6 +202,7 @@ def test_a_station_wrongly_declared_lost_halts_when_it_learns_so(three):
     assert [slot for slot, _ in net.group_effects(fx.Halt)] == [1]
 
 
+@without_token
 @pytest.mark.parametrize(
     "fields",
     [
@@ -180,8 +222,9 @@ def test_an_impossible_report_is_refused(three, fields):
     assert net.records(2, a) == []
 
 
-def test_a_host_whose_binding_and_messages_were_lost_is_told_so_and_continues(make_net):
-    net = make_net(1, 2, 3)
+@with_and_without_token
+def test_a_host_whose_binding_and_messages_were_lost_is_told_so_and_continues(make_net, tokenless):
+    net = make_net(1, 2, 3, copies=1, tokenless=tokenless)
     a, w = net.enrol("a"), net.enrol("w", home=2)
     w.arrive(2)
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -192,4 +235,5 @@ def test_a_host_whose_binding_and_messages_were_lost_is_told_so_and_continues(ma
     assert (welcome.last_number, welcome.absent) == (1, (1,))
     a.write(b"next", to="w")
     assert [net.disks[slot].hosts[a.number].incarnation for slot in (2, 3)] == [a.incarnation] * 2
-    assert w.got == [b"next"]
+    w.arrive(2)
+    assert w.got == [GAP, b"next"]

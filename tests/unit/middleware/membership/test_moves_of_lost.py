@@ -8,6 +8,9 @@ from roamcast.middleware.model.host_frames import Ask, Msg, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, DataBatch
 from tests.mutation.harness import use_mutants
+from tests.unit.middleware.custody.fixtures import with_and_without_token, without_token
+from tests.unit.middleware.fake_host import GAP
+from tests.unit.middleware.membership.conftest import with_one_copy
 
 
 def stays(net, host) -> dict[int, list[int]]:
@@ -24,6 +27,7 @@ def call_unheard(net, host, slot: int) -> None:
     host.misses = ()
 
 
+@with_and_without_token
 def test_a_host_that_missed_the_welcome_of_a_lost_station_continues_from_the_one_before(three):
     net, a, w = three
     a.arrive(2)
@@ -36,6 +40,7 @@ def test_a_host_that_missed_the_welcome_of_a_lost_station_continues_from_the_one
     assert stays(net, a) == {3: [a.epoch]}
 
 
+@with_and_without_token
 @pytest.mark.parametrize("slot", [2, 3])
 def test_a_record_that_missed_the_move_to_a_lost_station_is_deleted(three, slot):
     net, a, w = three
@@ -81,6 +86,7 @@ def test_an_unconfirmed_record_is_deleted_although_its_former_station_is_lost(th
     assert stays(net, a) == {3: [a.epoch]}
 
 
+@with_and_without_token
 def test_of_two_admissions_the_later_attempt_wins(three):
     net, a, w = three
     net.lose_station(1)
@@ -100,6 +106,7 @@ def test_of_two_admissions_the_later_attempt_wins(three):
 # ---- the causal past of a recovered host ----
 
 
+@without_token
 def test_no_host_is_asked_before_the_loss_is_final(three):
     net, a, _ = three
     net.crash(3)
@@ -112,6 +119,7 @@ def test_no_host_is_asked_before_the_loss_is_final(three):
     assert a.frames(Ask)
 
 
+@without_token
 @pytest.mark.parametrize(("mutants", "asked"), [((), False), (("f_not_awaited",), True)])
 def test_a_host_is_asked_when_all_that_it_may_have_seen_is_here(three, mutants, asked):
     net, a, _ = three
@@ -134,9 +142,10 @@ def test_a_host_is_asked_when_all_that_it_may_have_seen_is_here(three, mutants, 
     assert a.frames(Ask)
 
 
-def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(make_net):
+@with_and_without_token
+def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(make_net, tokenless):
     """That message waits everywhere for m, whose second copy was lost with the station."""
-    net = make_net(1, 2, 3, copies=2)
+    net = make_net(1, 2, 3, tokenless=tokenless)
     a, w, reader = net.enrol("a"), net.enrol("w", home=2), net.enrol("reader", home=3)
     for host, slot in ((a, 1), (w, 2), (reader, 3)):
         host.attach(slot)
@@ -154,7 +163,7 @@ def test_what_the_host_sends_next_follows_what_it_had_sent_at_the_lost_station(m
     net.lose_station(1)
     a.hello(2)
     net.run(SECOND)
-    assert not a.frames(Ask)
+    assert not a.frames(Ask | Welcome)
     net.release()
     net.run(SECOND)
     net.admit(a, 2, stands=((2, 0),))
@@ -176,9 +185,12 @@ def test_entries_beyond_the_cut_block_nothing(make_net, mutants, got):
     net.crash(2)
     net.lose_station(1)
     net.lose_station(2)
-    assert w.got == got
+    w.arrive(3)
+    assert w.got == [GAP, *got]
 
 
+@with_one_copy
+@with_and_without_token
 def test_a_host_that_has_received_entries_beyond_the_cut_is_admitted_and_can_move_on(three):
     net, a, w = three
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -189,8 +201,9 @@ def test_a_host_that_has_received_entries_beyond_the_cut_is_admitted_and_can_mov
     net.admit(a, 2, stored=(1,))
     assert net.records(2, a)[0].base[1] == cut
     a.arrive(3)
+    w.arrive(2)
     w.write(b"x")
-    assert a.got == [b"alone", b"x"]
+    assert a.got == [b"alone", GAP, b"x"]
 
 
 def test_a_round_trip_through_a_lost_station_leaves_one_record(three):

@@ -22,7 +22,7 @@ def plain(value):
 @pytest.fixture
 def net(make_net, monkeypatch):
     """Three stations, which receive only plain tuples from each other."""
-    net = make_net(1, 2, 3)
+    net = make_net(1, 2, 3, tokenless="a")
     hand = net.hand
     monkeypatch.setattr(net, "hand", lambda source, target, frame: hand(source, target, plain(frame)))
     return net
@@ -30,7 +30,7 @@ def net(make_net, monkeypatch):
 
 @pytest.fixture
 def absent(net):
-    """A host that has left the first station while a message was on its way to it."""
+    """A host without a token that has left the first station while a message was on its way to it."""
     host, sender = net.enrol("a"), net.enrol("w", home=3)
     host.arrive(1)
     sender.arrive(3)
@@ -49,7 +49,6 @@ def test_a_host_id_equals_and_prints_as_a_plain_tuple():
 
 
 def test_a_handoff_accepts_plain_tuples(net, absent):
-    net.cores[1].configure(replace(net.settings, failover=True))  # which makes it spool the message
     absent.arrive(2)
     assert {type(frame) for frame in net.frames(HandoffReq, State, SpoolPart)} == {HandoffReq, State, SpoolPart}
     assert absent.got == [b"one"]

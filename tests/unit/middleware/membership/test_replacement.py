@@ -6,6 +6,7 @@ import pytest
 
 from roamcast.middleware.model.host_frames import Ask, Welcome
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.custody.fixtures import with_and_without_token
 
 
 @pytest.fixture
@@ -21,6 +22,7 @@ def replaced(three):
     return net, a, w, stands
 
 
+@with_and_without_token
 @pytest.mark.parametrize("slot", [2, 3])
 def test_a_session_at_the_lost_station_is_recovered(replaced, slot):
     net, a, w, stands = replaced
@@ -29,6 +31,7 @@ def test_a_session_at_the_lost_station_is_recovered(replaced, slot):
     assert a.got == [b"waiting"]
 
 
+@with_and_without_token
 @pytest.mark.parametrize("slot", [2, 3])
 def test_a_session_at_the_replacement_is_handed_off_without_loss(replaced, slot):
     net, a, w, stands = replaced

@@ -67,7 +67,7 @@ def test_an_absent_host_finds_its_backlog_at_the_successor(absent_host):
 
 
 def test_a_cursor_from_the_retired_station_is_translated(make_net):
-    net = make_net(1, 2)
+    net = make_net(1, 2, tokenless="a")
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)
@@ -101,7 +101,7 @@ def test_later_messages_of_a_host_follow_what_it_had_received(make_net):
 
 
 def test_spool_parts_may_be_lost_and_duplicated(make_net):
-    net = make_net(1, 2, spool_part_bytes=30)
+    net = make_net(1, 2, spool_part_bytes=30, tokenless="a")
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)
@@ -155,8 +155,9 @@ def test_nothing_that_the_successor_lacks_is_dropped_during_the_handover(absent_
     assert backlog(net, 2) == [b"one", b"two", b"meanwhile"]
 
 
-def test_another_successor_takes_over_if_the_first_is_removed(make_net):
-    net = make_net(1, 2, 3)
+@pytest.mark.parametrize(("slots", "gaps"), [((1, 2, 3, 4), []), ((1, 2, 3), [b"<gap>"])], ids=["three stay", "a pair"])
+def test_another_successor_takes_over_if_the_first_is_removed(make_net, slots, gaps):
+    net = make_net(*slots)
     a, w = net.enrol("a"), net.enrol("w", home=3)
     a.arrive(1)
     w.arrive(3)
@@ -173,7 +174,7 @@ def test_another_successor_takes_over_if_the_first_is_removed(make_net):
     net.end(1, 3)
     a.attach(3)
     net.deliver()
-    assert a.got == [b"x"]
+    assert a.got == [*gaps, b"x"]
 
 
 def test_a_host_that_waits_for_a_retiring_station_is_served_by_its_successor(absent_host):

@@ -12,7 +12,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Snapshot
 from tests.unit.middleware.custody.on_topics import RETAINED, TOPIC, UNSUB, configure, subscribe
 from tests.unit.middleware.delivery.stored import backlog, kept
-from tests.unit.middleware.membership.token_host import enrol_with_token
+from tests.unit.middleware.fake_host import GAP
 
 
 @pytest.fixture(autouse=True)
@@ -47,9 +47,9 @@ def replicated(net, slot: int) -> dict:
 
 
 @pytest.fixture
-def sleepers(make_net):
+def sleepers(make_net, tokenless):
     """Two stations. Host a subscribes to t, and is absent with four messages in the backlog; b has only `m2` left."""
-    net = make_net(1, 2)
+    net = make_net(1, 2, tokenless=tokenless)
     configure(net)
     a, b, w = net.enrol("a"), net.enrol("b"), net.enrol("w", home=2)
     for host, slot in ((a, 1), (b, 1), (w, 2)):
@@ -69,7 +69,10 @@ def sleepers(make_net):
     return net, a, b, w
 
 
-def test_a_new_station_serves_absent_hosts_after_all_others_are_lost(sleepers):
+@pytest.mark.parametrize(
+    ("tokenless", "ended", "on_topic"), [("", [], [b"t1"]), ("a b w", [b"~"], [])], ids=["tokens", "no tokens"]
+)
+def test_a_new_station_serves_absent_hosts_after_all_others_are_lost(sleepers, ended, on_topic):
     net, a, b, w = sleepers
     net.join(1, 3)
     finish(net, 3)
@@ -78,8 +81,8 @@ def test_a_new_station_serves_absent_hosts_after_all_others_are_lost(sleepers):
     net.lose_station(2)
     for host in (a, b):
         net.admit(host, 3, stands=((3, 0),))
-    assert a.got == [b"+t", b"~", b"m1", b"m2", b"direct"]
-    assert b.got == [b"m1", b"~", b"m2"]
+    assert a.got == [b"+t", GAP, *ended, *on_topic, b"m1", b"m2", b"direct"]
+    assert b.got == [b"m1", GAP, *ended, b"m2"]
     assert net.admit(w, 3).last_number == 5
 
 
@@ -194,9 +197,10 @@ def test_a_partial_snapshot_is_replaced_when_the_sponsor_is_lost(sleepers):
 @pytest.mark.parametrize("seconds", [1, 30], ids=["log", "backlog"])
 def test_a_new_station_knows_both_ids_of_a_resent_message(make_net, seconds):
     """The sponsor has delivered the entry of station 1 first. The reader's token covers only that of station 2."""
-    net = make_net(1, 2, failover=True)
-    sender, sleeper = enrol_with_token(net, "sender", 1), enrol_with_token(net, "sleeper", 1)
-    reader = enrol_with_token(net, "reader", 2)
+    net = make_net(1, 2)
+    sender, sleeper, reader = net.enrol("sender"), net.enrol("sleeper"), net.enrol("reader", home=2)
+    for host in (sender, sleeper, reader):
+        host.arrive(host.last)
     sleeper.cut()
     net.run(6 * SECOND)
     net.lose = lambda *flight: True

@@ -20,10 +20,13 @@ def records(net, host) -> dict[int, int]:
 
 @pytest.fixture
 def asleep(make_net):
-    """A factory of three stations: a is absent from the first with two messages waiting, and w sends at the third."""
+    """A factory of three stations: a is absent from the first with two messages waiting, and w sends at the third.
+
+    With `in_flight`, they were sent to a, which has no token, and so make a spool.
+    """
 
     def build(*, in_flight: bool = False, **settings: int):
-        net = make_net(1, 2, 3, **settings)
+        net = make_net(1, 2, 3, tokenless="a" if in_flight else "", **settings)
         a, w = net.enrol("a"), net.enrol("w", home=3)
         a.arrive(1)
         w.arrive(3)
@@ -134,7 +137,7 @@ def test_messages_sent_while_a_record_is_held_are_kept(asleep, in_flight):
 
 @pytest.mark.parametrize(("mutants", "again"), [((), [b"three"]), (("no_shift",), [])])
 def test_positions_of_the_retired_station_are_translated(make_net, mutants, again):
-    net = make_net(1, 2, mutants=mutants)
+    net = make_net(1, 2, mutants=mutants, tokenless="a")
     a, w = net.enrol("a"), net.enrol("w", home=2)
     a.arrive(1)
     w.arrive(2)
@@ -380,7 +383,7 @@ def test_a_join_that_was_confirmed_elsewhere_meanwhile_is_not_activated(make_net
 
 
 def test_a_successor_whose_own_removal_is_not_final_is_waited_for(make_net):
-    net = make_net(1, 2, 3, 4)
+    net = make_net(1, 2, 3, 4, tokenless="a")
     a = net.enrol("a")
     a.arrive(1)
     a.cut()

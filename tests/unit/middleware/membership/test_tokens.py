@@ -9,15 +9,18 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from tests.unit.middleware.custody.on_topics import TOPIC, configure, subscribe
 from tests.unit.middleware.delivery.stored import kept
-from tests.unit.middleware.membership.token_host import enrol_with_token
+from tests.unit.middleware.fake_host import GAP
+from tests.unit.middleware.membership.conftest import with_one_copy
 
 
 @pytest.fixture
-def subscribed(make_net):
-    """Three stations with failover and one copy. Host a subscribes to t at the first; w sends at the third."""
-    net = make_net(1, 2, 3, failover=True, copies=1)
+def subscribed(make_net, copies):
+    """Three stations. Host a subscribes to t at the first; w sends at the third."""
+    net = make_net(1, 2, 3, copies=copies)
     configure(net)
-    a, w = enrol_with_token(net, "a", 1), enrol_with_token(net, "w", 3)
+    a, w = net.enrol("a"), net.enrol("w", home=3)
+    a.arrive(1)
+    w.arrive(3)
     subscribe(net, a)
     a.ack()
     net.run(6 * SECOND)
@@ -51,6 +54,7 @@ def test_an_absent_host_keeps_its_messages_and_subscriptions(subscribed, is_lost
     assert (kept(net), net.records(2, a)) == (0, [])
 
 
+@with_one_copy
 def test_a_host_whose_acknowledged_message_was_lost_is_told_so_and_resends_the_rest(subscribed):
     net, a, w = subscribed
     net.lose = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
@@ -64,5 +68,5 @@ def test_a_host_whose_acknowledged_message_was_lost_is_told_so_and_resends_the_r
     welcome = a.last_frame(Welcome)
     assert (welcome.last_number, welcome.absent) == (2, (2,))
     a.resend()
-    net.deliver()
-    assert w.got == [b"unacknowledged"]
+    w.arrive(3)
+    assert w.got == [GAP, b"unacknowledged"]

@@ -19,8 +19,13 @@ def make_rig() -> type[Rig]:
 
 
 @pytest.fixture
-def rig() -> Rig:
-    return Rig()
+def rig(request) -> Rig:
+    return Rig(grants="withheld_grant" not in request.fixturenames)
+
+
+@pytest.fixture
+def withheld_grant() -> None:
+    """Make the stations of `rig` withhold the grant."""
 
 
 @pytest.fixture

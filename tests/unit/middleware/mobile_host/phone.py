@@ -19,10 +19,10 @@ MINUTE = 60 * SECOND
 
 
 class Phone(Rig):
-    def __init__(self):
+    def __init__(self, grants=True):
         self.boot = "first"
         self.wall_minus_now = DEVICE - 1_000_000_000
-        super().__init__()
+        super().__init__(grants=grants)
         self.tick(AgentCore.start)
 
     @property
@@ -41,7 +41,7 @@ class Phone(Rig):
         self.tick(lambda core: core.submit(body, "you", kind, (ttl and Lifetime(ttl, self.instant)) or None))
 
     def open(self, reading=STATION, **fields):
-        self.attach(reading=reading, lifetimes=True, **fields)
+        self.attach(reading=reading, **fields)
 
 
 def expiring(n, expires):

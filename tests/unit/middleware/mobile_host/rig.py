@@ -6,6 +6,8 @@ import random
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Connect, Delivered, Ended, Receipt, Report, Save, SendUp
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -15,7 +17,9 @@ from roamcast.middleware.mobile_host.state import (
 )
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
+    Grant,
     Hello,
+    LinkOptions,
     Msg,
     Welcome,
 )
@@ -24,6 +28,8 @@ from tests.mutation.harness import use_mutants
 
 HOME = 1
 KEY = b"k" * 40
+without_token = pytest.mark.usefixtures("withheld_grant")
+"""Marks a test of a host whose token is not valid yet: replay by id, SEEN, and the slower timers."""
 
 
 def station(slot: int, name: str | None = None, key: bytes = KEY) -> Station:
@@ -38,9 +44,14 @@ def item(slot, n, sender="other", incarnation32=7, number=1, kind=Kind.BROADCAST
 
 
 class Rig:
-    """One host `me`, stations s1, s2, s3 with the slots 1, 2, 3, enrolled at 1."""
+    """One host `me`, stations s1, s2, s3 with the slots 1, 2, 3, enrolled at 1.
 
-    def __init__(self, mutants: frozenset[str] = frozenset(), **settings: int) -> None:
+    The stations grant a resume token. With `grants` off they withhold it, as from a stored host that is still reading
+    an inherited spool.
+    """
+
+    def __init__(self, mutants: frozenset[str] = frozenset(), grants: bool = True, **settings: int) -> None:
+        self.grants = grants
         self.settings = AgentSettings(**settings)
         use_mutants(mutants)
         self.disk = AgentImage()
@@ -48,6 +59,7 @@ class Rig:
         self.now = 1_000_000_000
         self.seed = 0
         self.effects: list[Any] = []
+        self._last_hello: Hello | None = None
         self.core = self.start_core()
 
     def start_core(self) -> AgentCore:
@@ -75,6 +87,8 @@ class Rig:
             if isinstance(effect, Save):
                 for fact in effect.facts:
                     self.disk.apply(fact)
+            elif isinstance(effect, SendUp) and isinstance(effect.frame, Hello):
+                self._last_hello = effect.frame
         return self.effects
 
     def receive(self, *frames: Any, after: int = 0) -> list[Any]:
@@ -116,14 +130,28 @@ class Rig:
     def epoch(self) -> int:
         return self.core.status()["epoch"]
 
-    def welcome(self, at: int = 0, last_number: int = 0, gap: bool = False, window: int = 512, **more: Any) -> Welcome:
+    def welcome(
+        self, at: int | None = None, last_number: int = 0, gap: bool = False, window: int = 512, **more: Any
+    ) -> Welcome:
+        """Return a WELCOME for the current attempt. Its grant continues the token that the host has presented."""
+        if self.grants:
+            token = self._last_hello.token if self._last_hello else None
+            more.setdefault("grant", Grant(token.given, token.past, 0) if token else Grant((0,), (0,), 0))
+        if at is None:
+            at = -1 if more.get("grant") else 0
+        more.setdefault("lifetimes", True)
         return Welcome(PROTOCOL_VERSION, self.epoch, last_number, gap, at, 256 << 10, window, **more)
 
-    def attach(self, **fields: Any) -> list[Any]:
-        """Start the core if necessary and send it a WELCOME. Return the effects of that tick."""
+    def attach(self, window_bytes: int = 1 << 20, **fields: Any) -> list[Any]:
+        """Start the core if necessary and open a session. Return the effects of that tick.
+
+        Unless `at` is given, the stream then stands at position 0.
+        """
         if self.core.status()["state"] == "off":
             self.tick(AgentCore.start)
-        return self.receive(self.welcome(**fields))
+        welcome = self.welcome(**fields)
+        skip = [Msg(-1, 0, ())] if "at" not in fields and welcome.at == -1 else []
+        return self.receive(LinkOptions(window_bytes, True, True), welcome, *skip)
 
     def reattach(self, **fields: Any) -> list[Any]:
         """Break the link of a settled session, and welcome the next attempt."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from roamcast.middleware.errors import LocalProtocolError
@@ -12,6 +14,7 @@ from roamcast.middleware.mobile_host.state import Acked, Epoch, NewIncarnation, 
 from roamcast.middleware.model.host_frames import (
     PROTOCOL_VERSION,
     Ack,
+    Data,
     Detach,
     Hello,
     Leave,
@@ -228,7 +231,7 @@ def test_detach_sends_the_acknowledgements_first(rig, make_item):
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
     rig.tick(AgentCore.detach)
-    assert rig.sent() == [Ack(1, 1), Detach(1)]
+    assert rig.sent() == [Ack(1, 1, (0, 0, 1)), Detach(1)]
     assert rig.of(Disconnect) == [Disconnect(polite=True)]
     assert rig.core.status()["state"] == "off"
     rig.tick(AgentCore.resume)
@@ -266,3 +269,36 @@ def test_hello_reports_the_durable_state(rig, make_item):
     assert Acked(1, 7) in facts(rig)
     assert (rig.hello.cursor, rig.hello.first_unacked) == (7, 1)
     assert rig.disk.cursor == 7
+
+
+def meet_old_station(rig):
+    rig.attach(lifetimes=False, grant=None)
+
+
+def test_an_old_station_gets_nothing_and_the_next_station_gets_the_outbox(rig):
+    rig.submit()
+    meet_old_station(rig)
+    assert [type(frame) for frame in rig.sent()] == [Hello] and rig.hello.last_epoch == 0 and not rig.receipts
+    assert "station s1 is too old for this agent; upgrade" in rig.core.status()["problem"]
+    rig.attach()
+    assert [frame.number for frame in rig.sent(Data)] == [1] and rig.core.status()["problem"] is None
+
+
+def test_the_problem_names_an_old_station_although_others_fail_later_and_is_reported_once(rig):
+    for is_first in (True, False):
+        meet_old_station(rig)
+        assert ("station-too-old" in rig.reports) == is_first
+        for _ in range(2):
+            rig.tick(lambda core: core.link_lost("unreachable"))
+        assert rig.core.status()["state"] == "paused" and "s1 is too old" in rig.core.status()["problem"]
+        rig.tick(after=rig.core.next_deadline() - rig.now)
+
+
+@pytest.mark.parametrize(("version", "grants"), [((1, 2), False), ((1, 3), True)])
+def test_a_lower_version_in_welcome_is_accepted_with_lifetimes(make_rig, version, grants):
+    """A station of 0.6.0 answers like this, with failover off or on."""
+    rig = make_rig(grants=grants)
+    rig.submit()
+    rig.tick(AgentCore.start)
+    rig.receive(replace(rig.welcome(), version=version))
+    assert rig.sent(Data) and rig.core.status()["state"] == "open"

@@ -2,6 +2,8 @@
 
 The application acknowledges every message exactly once, in order. SEEN always lies between what the station was sent
 and what the application has acknowledged. The cursor passes a SUB only after its retained message is acknowledged.
+
+The host has no token, so every session replays by id. The simulator makes such runs with tokens.
 """
 
 from __future__ import annotations
@@ -206,7 +208,7 @@ class Run:
 
 @pytest.mark.parametrize("seed", range(sample_size(full=10, long=60)))
 def test_exactly_once_in_order(make_rig, seed):
-    rig = make_rig()
+    rig = make_rig(grants=False)
     rig.seed = seed * 1000
     run = Run(rig, random.Random(seed))
     for count in range(2_500):

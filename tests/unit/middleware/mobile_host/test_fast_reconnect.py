@@ -1,4 +1,7 @@
-"""A drain dials a spare connection beside a silent one, and keeps the silent one until the spare wins."""
+"""A drain dials a spare connection beside a silent one, and keeps the silent one until the spare wins.
+
+A valid token ends a silent session on a fast link before a spare is due, so most of these hosts have none.
+"""
 
 import pytest
 
@@ -8,11 +11,12 @@ from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import Ping, Pong, Replaced, Uack, Wait
 from roamcast.middleware.model.settings import MS, SECOND
 from tests.unit.middleware.mobile_host.connection_steps import dial, report, status
+from tests.unit.middleware.mobile_host.rig import without_token
 
 
 def attach(rig, handshake=10 * MS):
     report(rig, first := dial(rig, AgentCore.start), "established", after=handshake)
-    rig.receive(rig.welcome())
+    rig.attach()
     rig.tick(AgentCore.probe, after=5 * SECOND)
     rig.receive(Pong(0), after=handshake)
     rig.tick(after=40 * SECOND)
@@ -33,6 +37,7 @@ def spares(rig, seconds):
     return found
 
 
+@without_token
 def test_a_spare_replaces_a_session_that_stays_silent(rig):
     first = attach(rig)
     push(rig)
@@ -41,16 +46,17 @@ def test_a_spare_replaces_a_session_that_stays_silent(rig):
     report(rig, spare, "established")
     (selected,) = rig.of(Connect)
     assert (selected.connection, selected.is_spare, selected.keep) == (spare.connection, False, ())
-    rig.receive(rig.welcome())
+    rig.attach()
     assert status(rig, "state") == "open" and status(rig, "ping_idle") < 240
 
 
 @pytest.mark.parametrize("is_answered", [False, True])
+@without_token
 def test_the_session_of_a_spare_is_replaced_quickly_only_after_a_pong(rig, is_answered):
     attach(rig)
     push(rig)
     report(rig, spares(rig, 4.1)[0][1], "established")
-    rig.receive(rig.welcome())
+    rig.attach()
     if is_answered:
         push(rig)
         rig.receive(Pong(0))
@@ -58,6 +64,7 @@ def test_the_session_of_a_spare_is_replaced_quickly_only_after_a_pong(rig, is_an
     assert bool(spares(rig, 8)) == is_answered
 
 
+@without_token
 def test_an_answer_closes_the_spare(rig):
     first = attach(rig)
     push(rig)
@@ -68,12 +75,14 @@ def test_an_answer_closes_the_spare(rig):
     assert (status(rig, "state"), rig.epoch) == ("open", 1) and not spares(rig, 10)
 
 
+@without_token
 def test_the_next_spare_goes_to_another_station_and_the_period_ends(rig):
     attach(rig, handshake=1_900 * MS)
     push(rig)
     assert [(after, spare.slot) for after, spare in spares(rig, 30)] == [(4, 1), (7, 2)]
 
 
+@without_token
 def test_a_drain_that_only_waits_for_its_messages_tests_the_link_too(rig):
     attach(rig)
     rig.submit()
@@ -91,6 +100,7 @@ def test_an_answered_drain_causes_no_further_ping(rig):
 
 
 @pytest.mark.parametrize(("frame", "seconds"), [(Fragment(0, 1 << 20, b"x"), 3.9), (Wait("busy", 0, 0), 5.5)])
+@without_token
 def test_a_station_that_is_heard_gets_no_spare(rig, frame, seconds):
     attach(rig)
     for _ in range(5):
@@ -101,6 +111,7 @@ def test_a_station_that_is_heard_gets_no_spare(rig, frame, seconds):
 
 
 @pytest.mark.parametrize(("gap", "expected"), [(MS, 4.004), (SECOND, 8)])
+@without_token
 def test_a_transfer_may_stall_for_four_more_gaps(rig, gap, expected):
     attach(rig)
     push(rig)
@@ -113,6 +124,7 @@ def test_a_transfer_may_stall_for_four_more_gaps(rig, gap, expected):
     assert (rig.now - start) / SECOND - 1 + found[0][0] == pytest.approx(expected)
 
 
+@without_token
 def test_a_ping_that_is_queued_behind_other_frames_gets_more_time(rig):
     attach(rig)
     rig.submit()
@@ -182,6 +194,7 @@ def test_a_freeze_does_not_count_as_time_behind_other_frames(rig):
     assert [after for after, _ in spares(rig, 5)] == [4]
 
 
+@without_token
 def test_a_drain_tests_a_link_that_has_confirmed_only_some_of_its_messages(rig):
     attach(rig)
     rig.submit()
@@ -189,3 +202,9 @@ def test_a_drain_tests_a_link_that_has_confirmed_only_some_of_its_messages(rig):
     rig.tick(AgentCore.reconnect_if_dead)
     rig.receive(Uack(rig.epoch, 1, 1, 1), after=50 * MS)
     assert [after for after, _ in spares(rig, 5)] == [4.2]
+
+
+def test_a_host_with_a_token_redials_before_a_spare_is_due(rig):
+    attach(rig)
+    push(rig)
+    assert not spares(rig, 3.1) and status(rig, "state") == "attaching"

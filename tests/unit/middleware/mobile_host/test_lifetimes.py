@@ -82,24 +82,15 @@ def test_a_new_incarnation_keeps_lifetimes_and_drops_placeholders():
     assert [(frame.number, frame.lifetime) for frame in phone.sent(Data)] == [(1, MINUTE - 1)]
 
 
-def test_a_station_that_would_ignore_the_lifetime_does_not_get_the_message():
-    phone = Phone()
-    phone.send()
-    phone.attach()
-    assert [frame.body for frame in phone.sent(Data)] == [b""]
-    phone.receive(Uack(phone.epoch, 1, 1, 1))
-    assert phone.receipts == [(1, "refused")]
-
-
 def test_a_station_with_a_slower_clock_cannot_replay_a_skipped_message_after_its_successor():
-    phone = Phone()
+    phone = Phone(grants=False)
     phone.open()
     entries = ((1, item(1, 1)), (2, expiring(2, STATION - 1)), (3, item(1, 3)))
     phone.msg(0, 3, *entries)
     phone.receive(Pong(3, reading=STATION))
     first, third = phone.take_all()
     assert (first.body, third.body) == (b"1.1", b"1.3")
-    phone.reattach(reading=STATION - MINUTE, lifetimes=True)
+    phone.reattach(reading=STATION - MINUTE)
     phone.msg(0, 3, *entries)
     assert phone.bodies() == []
     phone.ack(third)
@@ -124,6 +115,6 @@ def test_a_late_pong_does_not_set_the_clock_back():
 
 def test_a_welcome_that_has_waited_in_a_frozen_process_is_discarded():
     phone = Phone()
-    welcome = phone.welcome(reading=STATION, lifetimes=True)
+    welcome = phone.welcome(reading=STATION)
     phone.receive(welcome, Msg(0, 1, ((1, expiring(1, STATION + MINUTE)),)), after=60 * MINUTE)
     assert phone.bodies() == [] and phone.core.status()["state"] != "open"

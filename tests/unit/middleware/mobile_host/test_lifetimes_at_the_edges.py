@@ -15,7 +15,7 @@ from tests.unit.middleware.mobile_host.rig import item
 
 def test_an_old_welcome_is_discarded_although_the_application_runs_first_after_the_freeze():
     phone = Phone()
-    welcome = phone.welcome(reading=STATION, lifetimes=True)
+    welcome = phone.welcome(reading=STATION)
     phone.now += 5 * MINUTE
     phone.core.begin(phone.now)  # a call of `receive`, which runs no timers
     phone.core.flush()

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
-
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Receipt
-from roamcast.middleware.model.host_frames import STORED_MAX, Ask, Data, Fates, Msg, Pong, Reset, Seen, Uack, Wait
+from roamcast.middleware.model.host_frames import STORED_MAX, Ask, Data, Msg, Pong, Reset, Seen, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from tests.unit.middleware.mobile_host.rig import own_item
+from tests.unit.middleware.mobile_host.rig import own_item, without_token
 
 
 def ask(rig) -> Seen:
@@ -60,6 +58,7 @@ def test_seen_is_saved_with_the_position_that_it_follows_from(rig, make_item):
     assert ask(rig).seen == ((2, 1), (5, 3), *STANDS)
 
 
+@without_token
 def test_a_late_acknowledgement_counts_once_the_replay_assigns_its_position(rig, make_item):
     rig.attach(passed=STANDS)
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -219,7 +218,7 @@ def test_the_outcome_of_a_message_is_reported_once(rig):
     rig.attach()
     rig.submit()
     rig.receive(Uack(1, 1, 1, 1))
-    rig.receive(Fates(1, (1,)), Fates(1, (1,)))
+    rig.reattach(last_number=1, absent=(1,))
     assert rig.receipts == [(1, "lost")]
     rig.reattach(last_number=1, absent=(1,))
     assert rig.receipts == []
@@ -231,16 +230,7 @@ def test_a_refused_message_stays_refused_when_its_station_is_lost(rig, make_item
     rig.receive(Uack(1, 1, 1, 1))
     rig.receive(Msg(0, 1, ((1, own_item(rig, make_item, 1, 1, 1, Kind.REFUSED)),)))
     assert rig.receipts == [(1, "refused")]
-    rig.receive(Fates(1, (1,)))
-    assert rig.receipts == []
-
-
-def test_fates_of_another_session_or_of_other_numbers_are_ignored(rig):
-    rig.attach()
-    rig.reattach()
-    rig.submit()
-    rig.receive(Uack(2, 1, 1, 1))
-    rig.receive(Fates(1, (1,)), Fates(2, (2, 99)))
+    rig.reattach(last_number=1, absent=(1,))
     assert rig.receipts == []
 
 
@@ -248,15 +238,13 @@ def test_a_message_that_came_back_from_a_station_that_held_it_alone_is_lost_with
     rig.attach()
     rig.submit()
     rig.receive(Msg(0, 1, ((1, own_item(rig, make_item, 1, 5, 1)),)))
-    rig.receive(Fates(1, (1,)))
+    rig.reattach(last_number=1, absent=(1,))
     assert [(receipt.number, receipt.state) for receipt in rig.of(Receipt)] == [(1, "lost")]
 
 
-@pytest.mark.parametrize("kind", [Fates, Wait])
-def test_before_the_welcome_there_are_no_fates(rig, kind):
+def test_absent_numbers_that_were_never_used_get_no_receipt(rig):
     rig.attach()
     rig.submit()
     rig.receive(Uack(1, 1, 1, 1))
-    rig.tick(lambda core: core.link_lost("cut"), after=10 * SECOND)
-    rig.receive(Fates(rig.epoch, (1,)) if kind is Fates else Wait("busy", 0, 0))
+    rig.reattach(last_number=1, absent=(2, 99))
     assert rig.receipts == []

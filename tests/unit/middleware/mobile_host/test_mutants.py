@@ -178,6 +178,8 @@ SCENARIOS = (
     live_last,
     live_age,
 )
+WITHOUT_TOKEN = (cursor_late, delivered_forgotten, late_ack_lost)
+"""The rules of the cursor and of replay by id, which a valid token makes redundant."""
 
 
 def test_every_mutant_has_a_scenario():
@@ -186,5 +188,6 @@ def test_every_mutant_has_a_scenario():
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_rule_is_needed(make_rig, make_item, scenario):
-    assert scenario(make_rig(), make_item)
-    assert not scenario(make_rig(mutants=frozenset({scenario.__name__})), make_item)
+    grants = scenario not in WITHOUT_TOKEN
+    assert scenario(make_rig(grants=grants), make_item)
+    assert not scenario(make_rig(frozenset({scenario.__name__}), grants), make_item)

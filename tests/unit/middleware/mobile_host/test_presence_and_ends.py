@@ -5,7 +5,7 @@ from __future__ import annotations
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Discontinuity, Save, StateLost, SubscriptionEnded
 from roamcast.middleware.mobile_host.state import AgentImage, SubsEnded, Welcomed, from_plain, to_plain
-from roamcast.middleware.model.host_frames import Ack, Msg, Reset, TopicData, Unsubscribed
+from roamcast.middleware.model.host_frames import Ack, Msg, Ping, Reset, TopicData, Unsubscribed
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 
@@ -74,7 +74,7 @@ def test_old_presence_alone_is_passed_and_acknowledged(subscribed):
     assert rig.take() is None
     rig.tick()
     rig.tick(after=SECOND)
-    assert rig.sent(Ack)[-1] == Ack(1, 2)
+    assert rig.sent(Ack | Ping)[-1].cursor == 2
 
 
 def test_presence_of_another_incarnation_is_delivered_as_it_comes(subscribed):

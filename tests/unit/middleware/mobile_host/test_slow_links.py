@@ -7,7 +7,6 @@ from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Di
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     Ack,
-    LinkOptions,
     LiveFlow,
     LiveMsg,
     Msg,
@@ -19,17 +18,21 @@ from roamcast.middleware.model.host_frames import (
     Wait,
 )
 from roamcast.middleware.model.rows import Item, Kind
-from roamcast.middleware.model.settings import MIB, MS, SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 from tests.unit.middleware.mobile_host.connection_steps import dial, report, status
+from tests.unit.middleware.mobile_host.rig import without_token
 
 
 def next_timer(rig):
     rig.tick(after=rig.core.next_deadline() - rig.now)
 
 
-def attach_extended(rig, window_bytes=MIB, **welcome):
-    rig.tick(AgentCore.start)
-    rig.receive(LinkOptions(window_bytes), rig.welcome(**welcome))
+def attach_after_pause(rig, **fields):
+    while status(rig, "state") == "paused":
+        next_timer(rig)
+    if rig.connects:
+        report(rig, rig.of(Connect)[-1], "established")
+    rig.attach(**fields)
 
 
 # ---- handshakes ----
@@ -41,7 +44,7 @@ def test_a_slow_handshake_continues_while_the_next_station_is_tried(rig):
     assert second.slot != first.slot and first.connection in second.keep
     report(rig, first, "established", after=SECOND)
     assert rig.of(Connect)[-1].connection == first.connection and rig.hello.epoch == 3
-    rig.receive(rig.welcome())
+    rig.attach()
     assert status(rig, "station") == "s1" and status(rig, "round_trip") == 0.6
     assert rig.of(Connect)[-1].keep == ()
 
@@ -71,7 +74,7 @@ def test_a_move_to_a_distant_station_completes_after_a_fallback(rig, withdrawn):
     rig.attach()
     far = dial(rig, lambda core: core.move("s2"))
     report(rig, dial(rig, after=2 * SECOND), "established")
-    rig.receive(rig.welcome())
+    rig.attach()
     assert status(rig, "station") == "s1"
     if withdrawn:
         rig.tick(lambda core: core.move("s1"))
@@ -115,10 +118,14 @@ def test_a_refusal_that_arrives_late_stays_the_reported_problem(rig, make_statio
 # ---- timeouts ----
 
 
-@pytest.mark.parametrize(("round_trip", "timeout"), [(0, 10 * SECOND), (3 * SECOND, 19 * SECOND)])
-def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
+@pytest.mark.parametrize(
+    ("grants", "round_trip", "timeout"),
+    [(True, 0, 3 * SECOND), (True, 3 * SECOND, 19 * SECOND), (False, 0, 10 * SECOND), (False, 3 * SECOND, 19 * SECOND)],
+)
+def test_the_timeout_follows_the_measured_round_trip(make_rig, grants, round_trip, timeout):
+    rig = make_rig(grants=grants, freeze=60 * SECOND)  # the handshake passes in one step
     report(rig, dial(rig, AgentCore.start), "established", after=5 * round_trip)
-    rig.receive(rig.welcome())
+    rig.attach()
     rig.submit()
     sent_at = rig.now
     while status(rig, "state") == "open":
@@ -128,19 +135,24 @@ def test_the_timeout_follows_the_measured_round_trip(rig, round_trip, timeout):
 
 @pytest.mark.parametrize("frame_of_progress", [Progress(), Fragment(0, 200_000, bytes(4_096))], ids=["up", "down"])
 def test_a_long_transfer_keeps_the_session_alive_at_both_ends(rig, frame_of_progress):
-    attach_extended(rig)
+    rig.attach()
     rig.submit()
     rig.receive(frame_of_progress, after=6 * SECOND)
     assert rig.sent(Ping)
     for _ in range(50):
         rig.receive(frame_of_progress, after=6 * SECOND)
-        assert rig.sent() == ([Ack(1, 0)] if isinstance(frame_of_progress, Fragment) else []), (
+        assert rig.sent() == ([Ack(1, 0, (0,))] if isinstance(frame_of_progress, Fragment) else []), (
             "an upload already shows that the host is alive"
         )
     assert rig.epoch == 1
 
 
-def test_timeouts_back_off_until_an_interrupted_transfer_completes(rig):
+@pytest.mark.parametrize(
+    ("grants", "timeouts"), [(True, (3, 3, 33, 63, 123, 123)), (False, (10, 40, 70, 130, 130))], ids=["token", "none"]
+)
+def test_timeouts_back_off_until_an_interrupted_transfer_completes(make_rig, grants, timeouts):
+    rig = make_rig(grants=grants)
+
     def seconds_until_the_session_ends():
         since = rig.now
         while status(rig, "state") == "open":
@@ -148,14 +160,14 @@ def test_timeouts_back_off_until_an_interrupted_transfer_completes(rig):
         return (rig.now - since) // SECOND
 
     rig.submit(bytes(100_000))
-    for expected in (10, 40, 70, 130, 130):
-        rig.attach()
+    for expected in timeouts:
+        attach_after_pause(rig)
         assert seconds_until_the_session_ends() == expected
-    rig.attach(last_number=1)
+    attach_after_pause(rig, last_number=1)
     next_timer(rig)
     rig.receive(Pong(0))
     rig.submit()
-    assert seconds_until_the_session_ends() == 10
+    assert seconds_until_the_session_ends() == timeouts[0]
 
 
 def test_occasional_messages_do_not_hide_a_dead_uplink(rig, make_item):
@@ -166,6 +178,7 @@ def test_occasional_messages_do_not_hide_a_dead_uplink(rig, make_item):
     assert status(rig, "state") == "attaching"
 
 
+@without_token
 def test_the_status_reports_a_stall_and_its_end(rig):
     rig.attach()
     rig.submit()
@@ -231,9 +244,9 @@ def live(n, at, body=b"x"):
 
 
 def test_live_delivery_pauses_until_the_queue_on_the_link_is_empty(rig):
-    attach_extended(rig, reading=SECOND)
+    rig.attach(reading=SECOND)
     rig.receive(live(1, SECOND), after=3 * SECOND)
-    assert rig.sent() == [LiveFlow(paused=True), Ping(1, 0)]
+    assert rig.sent() == [LiveFlow(paused=True), Ping(1, 0, (0,))]
     for n in range(2, 60):
         rig.receive(live(n, SECOND, bytes(1_000)), after=SECOND)
         assert not rig.sent(LiveFlow)
@@ -242,6 +255,7 @@ def test_live_delivery_pauses_until_the_queue_on_the_link_is_empty(rig):
 
 
 @pytest.mark.parametrize(("size", "delay_max_s", "sent_min"), [(150, 0.2, 1_200), (300, 3, 700), (1_000, 8, 250)])
+@without_token
 def test_live_messages_build_no_growing_queue_on_the_uplink(rig, size, delay_max_s, sent_min):
     """Ten a second for two minutes, on a line of 20 kbit/s. The queue holds about 2 s of the excess."""
     report(rig, dial(rig, AgentCore.start), "established")
@@ -259,17 +273,32 @@ def test_live_messages_build_no_growing_queue_on_the_uplink(rig, size, delay_max
     assert status(rig, "live")["sent"] >= sent_min and rig.epoch == 1
 
 
+def test_a_host_with_a_token_settles_on_an_uplink_that_live_messages_overload(rig):
+    """The queue delays a PONG beyond the short timeout, which backs off after a few sessions."""
+    report(rig, dial(rig, AgentCore.start), "established")
+    rig.attach()
+    free_at, pong_at, epochs = rig.now, None, []
+    for _ in range(3_000):
+        if status(rig, "state") != "open":
+            attach_after_pause(rig)
+            free_at, pong_at = rig.now, None
+        if pong_at is not None and rig.now >= pong_at:
+            pong_at = None
+            rig.core.receive(Pong(0))
+        rig.tick(lambda core: core.send_live(bytes(1_000), SECOND), after=100 * MS)
+        for frame in rig.sent():
+            free_at = max(free_at, rig.now) + (50 + len(getattr(frame, "body", b""))) * SECOND // 2_500
+            pong_at = free_at if isinstance(frame, Ping) else pong_at
+        assert free_at - rig.now <= 9 * SECOND  # the messages of 2 s take 8.4 s
+        epochs.append(rig.epoch)
+    assert epochs[300] == epochs[-1] <= 4 and status(rig, "live")["sent"] >= 600
+
+
 def test_a_waiting_attempt_does_not_show_the_failure_of_an_earlier_one(rig):
     rig.tick(AgentCore.start)
     next_timer(rig)
     rig.receive(Wait("the former station is down", 1, 0))
     assert status(rig, "problem") is None and status(rig, "waiting")["station"] == "s1"
-
-
-def test_a_station_of_version_1_1_is_not_asked_to_pause(rig):
-    rig.attach(reading=SECOND)
-    rig.receive(live(1, SECOND), after=3 * SECOND)
-    assert not rig.sent()
 
 
 def test_unread_live_messages_are_bounded_in_bytes(rig):
@@ -279,14 +308,14 @@ def test_unread_live_messages_are_bounded_in_bytes(rig):
 
 
 def test_a_small_window_is_acknowledged_without_delay(rig):
-    attach_extended(rig, window_bytes=4_000)
+    rig.attach(window_bytes=4_000)
     rig.msg(0, 1, (1, Item(2, 1, "other", 7, 1, Kind.MAIL, bytes(1_000))))
     rig.ack(rig.take())
-    assert rig.sent() == [Ack(1, 1)]
+    assert rig.sent() == [Ack(1, 1, (0, 0, 1))]
 
 
 def test_a_refused_message_is_never_reported_as_stored(rig):
-    attach_extended(rig)
+    rig.attach()
     rig.submit(to="nobody")
     rig.submit()
     rig.receive(Rejected(rig.epoch, 1, 1, 1, "no member host"))

@@ -12,6 +12,7 @@ from roamcast.middleware.mobile_host.state import Acked, LateAck
 from roamcast.middleware.model.host_frames import Ack, Data, Msg, Pong
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.mobile_host.rig import without_token
 
 
 def test_messages_are_delivered_in_order_with_their_fields(rig, make_item):
@@ -51,13 +52,13 @@ def test_a_frame_that_goes_backwards_ends_the_session(rig):
 
 def test_a_bad_frame_stays_the_problem_until_a_valid_one_and_is_reported_once(rig, make_item):
     for again in range(3):
-        rig.attach()
-        rig.receive(Msg(0, 0, ((1, make_item(2, 1)),)), after=rig.settings.settled)
+        rig.attach(at=-1)
+        rig.receive(Msg(-1, 0, ((1, make_item(2, 1)),)), after=rig.settings.settled)
         assert ("bad-frame" in rig.reports) == (again == 0)
         assert rig.core.status()["problem"] == "bad frame"
-    rig.attach()
+    rig.attach(at=-1)
     assert (rig.core.status()["state"], rig.core.status()["problem"]) == ("open", "bad frame")
-    rig.msg(0, 1, (1, make_item(2, 1)))
+    rig.msg(-1, 1, (1, make_item(2, 1)))
     assert rig.core.status()["problem"] is None
     rig.tick(lambda core: core.link_lost("bad frame: text is not UTF-8"))
     assert "bad-frame" in rig.reports
@@ -68,9 +69,9 @@ def test_an_attempts_failure_takes_precedence_over_a_bad_frame(rig):
     rig.tick(lambda core: core.link_lost("bad frame: too long"))
     rig.tick(lambda core: core.link_lost("unreachable"))
     assert rig.core.status()["problem"] == "unreachable"
-    rig.receive(rig.welcome())
+    rig.attach(at=-1)
     assert rig.core.status()["problem"] == "bad frame: too long"
-    rig.receive(Pong(0))
+    rig.receive(Pong(-1))
     assert rig.core.status()["problem"] is None
 
 
@@ -102,7 +103,8 @@ def test_acknowledgement_is_cumulative_and_durable_with_the_flush(rig, make_item
     rig.attach(passed=((2, 0),))
     rig.msg(0, 2, (1, make_item(2, 1)), (2, make_item(2, 2)))
     rig.ack(rig.take_all()[1])
-    assert rig.effects == [Save((Acked(1, 2, (), ((2, 2),)),))]
+    assert [type(effect) for effect in rig.effects] == [Save]
+    assert (rig.saved(Acked), rig.disk.token.acked) == ([Acked(1, 2, (), ((2, 2),))], (0, 0, 2))
 
 
 def test_acknowledging_an_undelivered_token_raises(rig):
@@ -117,7 +119,7 @@ def test_ack_after_a_second(rig, make_item):
     assert rig.sent() == []
     assert rig.core.next_deadline() == rig.now + SECOND
     rig.tick(after=SECOND)
-    assert rig.sent() == [Ack(1, 1)]
+    assert rig.sent() == [Ack(1, 1, (0, 0, 1))]
 
 
 def test_ack_after_a_quarter_of_the_window(rig, make_item):
@@ -127,7 +129,7 @@ def test_ack_after_a_quarter_of_the_window(rig, make_item):
     rig.ack(delivered[2])
     assert rig.sent() == []
     rig.ack(delivered[3])
-    assert rig.sent() == [Ack(1, 4)]
+    assert rig.sent() == [Ack(1, 4, (0, 0, 4))]
 
 
 def test_ack_after_many_bytes(make_rig, make_item):
@@ -138,7 +140,7 @@ def test_ack_after_many_bytes(make_rig, make_item):
     rig.ack(first)
     assert rig.sent() == []
     rig.ack(second)
-    assert rig.sent() == [Ack(1, 2)]
+    assert rig.sent() == [Ack(1, 2, (0, 0, 2))]
 
 
 def test_ack_goes_with_own_data(rig, make_item):
@@ -146,7 +148,7 @@ def test_ack_goes_with_own_data(rig, make_item):
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
     rig.submit()
-    assert rig.sent() == [Data(1, 1, 1, None, b"x"), Ack(1, 1)]
+    assert rig.sent() == [Data(1, 1, 1, None, b"x"), Ack(1, 1, (0, 0, 1))]
 
 
 def test_a_rapid_exchange_does_not_acknowledge_with_every_message(rig, make_item):
@@ -158,14 +160,15 @@ def test_a_rapid_exchange_does_not_acknowledge_with_every_message(rig, make_item
         rig.ack(rig.take())
         rig.submit()
         acks += rig.sent(Ack)
-    assert acks == [Ack(1, 1), Ack(1, 3)]
+    assert acks == [Ack(1, 1, (0, 0, 1)), Ack(1, 3, (0, 0, 3))]
 
 
 def test_cursor_is_saved_before_every_frame_that_reports_it(rig, make_item):
     rig.attach(window=4, passed=((2, 0),))
     rig.msg(0, 1, (1, make_item(2, 1)))
     rig.ack(rig.take())
-    assert rig.effects == [Save((Acked(1, 1, (), ((2, 1),)),)), SendUp(Ack(1, 1))]
+    assert isinstance(rig.effects[0], Save) and rig.effects[1:] == [SendUp(Ack(1, 1, (0, 0, 1)))]
+    assert (rig.saved(Acked), rig.disk.token.acked) == ([Acked(1, 1, (), ((2, 1),))], (0, 0, 1))
 
 
 def test_a_station_far_beyond_its_window_is_hung_up(make_rig, make_item):
@@ -190,6 +193,7 @@ def test_buffered_messages_are_dropped_and_replayed(rig, make_item):
     assert rig.bodies() == [b"2.2"]
 
 
+@without_token
 def test_delivered_but_not_acknowledged_is_not_delivered_again(rig, make_item):
     rig.attach()
     rig.msg(0, 2, (1, make_item(2, 1)), (2, make_item(3, 1)))
@@ -203,6 +207,7 @@ def test_delivered_but_not_acknowledged_is_not_delivered_again(rig, make_item):
     assert rig.disk.cursor == 104
 
 
+@without_token
 def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -214,6 +219,7 @@ def test_acknowledgement_before_the_hello_moves_c(rig, make_item):
     assert rig.hello.cursor == 1
 
 
+@without_token
 def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -226,6 +232,7 @@ def test_acknowledgement_after_the_hello_is_late_and_leaves_cursor_alone(rig, ma
     assert (rig.hello.last_epoch, rig.hello.cursor, rig.disk.cursor) == (1, 0, 0)
 
 
+@without_token
 def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes_back(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -242,6 +249,7 @@ def test_late_acknowledgement_survives_a_crash_and_counts_when_the_message_comes
     assert rig.disk.late == {}
 
 
+@without_token
 def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -255,6 +263,7 @@ def test_acknowledgement_between_welcome_and_replay_is_late_too(rig, make_item):
     assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
+@without_token
 def test_late_acknowledgement_stays_until_the_new_cursor_is_durable(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(2, 1)))
@@ -268,6 +277,7 @@ def test_late_acknowledgement_stays_until_the_new_cursor_is_durable(rig, make_it
     assert rig.bodies() == []
 
 
+@without_token
 def test_ids_lost_in_a_gap_are_forgotten_when_their_origin_continues(rig, make_item):
     rig.attach()
     rig.msg(0, 3, *[(n, make_item(2, n)) for n in (1, 2, 3)])
@@ -284,7 +294,7 @@ def test_ids_lost_in_a_gap_are_forgotten_when_their_origin_continues(rig, make_i
 
 
 def test_late_acknowledgements_are_bounded(make_rig, make_item):
-    rig = make_rig(late_max=3)
+    rig = make_rig(late_max=3, grants=False)
     rig.attach()
     rig.msg(0, 5, *[(n, make_item(2, n)) for n in range(1, 6)])
     delivered = rig.take_all()

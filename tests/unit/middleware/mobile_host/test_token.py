@@ -22,6 +22,7 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.mobile_host.rig import without_token
 
 START = (0, 4, 0)
 NOON = 1_800_000_000 * SECOND
@@ -51,6 +52,7 @@ def compacted(image):
 # ---- validity ----
 
 
+@without_token
 def test_a_session_without_a_grant_leaves_no_token(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(1, 5)))
@@ -73,6 +75,7 @@ def test_the_token_is_valid_once_the_spool_is_acknowledged(rig, make_item, ackno
     assert cut(rig) == (ResumeToken(START, START, START) if acknowledged == 2 else None)
 
 
+@without_token
 def test_a_delivery_from_before_the_grant_delays_the_token_until_it_is_acknowledged(rig, make_item):
     rig.attach()
     rig.msg(0, 1, (1, make_item(1, 5)))
@@ -86,6 +89,7 @@ def test_a_delivery_from_before_the_grant_delays_the_token_until_it_is_acknowled
 
 
 @pytest.mark.parametrize("restart", [False, True])
+@without_token
 def test_a_late_acknowledgement_delays_the_token_until_its_replay(rig, make_item, restart):
     rig.attach()
     rig.msg(0, 1, (1, make_item(1, 5)))
@@ -248,6 +252,7 @@ def publish(rig):
     return rig.sent(TopicData)[0].timestamp
 
 
+@without_token
 def test_the_station_sets_the_timestamps_without_a_grant(rig):
     rig.attach(reading=NOON)
     assert publish(rig) == 0 and not rig.saved(Stamped)

@@ -7,10 +7,11 @@ import pytest
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Save, SendUp
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge
-from roamcast.middleware.mobile_host.state import LateAck, OutboxTrimmed, Queued, from_plain
-from roamcast.middleware.model.host_frames import Ack, Data, Reset, TopicData, Uack
+from roamcast.middleware.mobile_host.state import LateAck, OutboxTrimmed, Queued, Stamped, from_plain
+from roamcast.middleware.model.host_frames import Ack, Data, Ping, Reset, TopicData, Uack
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
+from tests.unit.middleware.mobile_host.rig import without_token
 
 # ---- sending ----
 
@@ -20,9 +21,12 @@ def test_a_topic_message_is_numbered_and_saved_before_it_is_sent(rig, kind):
     rig.attach()
     rig.submit(b"before")
     assert rig.submit_on(kind, "weather", b"rain") == 2
+    timestamp = rig.disk.timestamps.get(2, 0)
+    assert bool(timestamp) == (kind in (Kind.TOPIC, Kind.RETAINED))
+    stamped = [Stamped(((2, timestamp),))] if timestamp else []
     assert rig.effects == [
-        Save((Queued(2, "weather", b"rain", True, int(kind)),)),
-        SendUp(TopicData(1, 2, 0, kind, "weather", b"rain")),
+        Save((Queued(2, "weather", b"rain", True, int(kind)), *stamped)),
+        SendUp(TopicData(1, 2, 0, kind, "weather", b"rain", timestamp)),
     ]
 
 
@@ -36,7 +40,7 @@ def test_after_a_crash_everything_is_resent_in_order_with_its_kind(rig):
     assert rig.sent(Data) + rig.sent(TopicData) == [
         Data(2, 2, 3, None, b"all"),
         TopicData(2, 1, 3, Kind.SUB, "t", b""),
-        TopicData(2, 3, 3, Kind.RETAINED, "t", b""),
+        TopicData(2, 3, 3, Kind.RETAINED, "t", b"", rig.disk.timestamps[3]),
     ]
     assert [f.number for f in rig.sent() if isinstance(f, (Data, TopicData))] == [1, 2, 3]
 
@@ -49,7 +53,7 @@ def test_a_renumbered_message_keeps_its_topic(rig):
     rig.receive(Reset(rig.epoch))
     assert rig.disk.outbox == {1: ("t", b"", int(Kind.SUB))}
     rig.attach()
-    assert rig.sent(TopicData) == [TopicData(rig.epoch, 1, 0, Kind.SUB, "t", b"")]
+    assert rig.sent(TopicData) == [TopicData(rig.epoch, 1, -1, Kind.SUB, "t", b"")]
 
 
 @pytest.mark.parametrize("topic", ["", "x" * 97, "\N{EURO SIGN}" * 33, "a\tb", "a\nb", "\ud800", None])
@@ -85,7 +89,7 @@ def test_messages_in_a_former_releases_state_keep_their_kind(rig):
     assert rig.submit_on(Kind.SUB) == 3
     rig.attach()
     sent = [frame for frame in rig.sent() if isinstance(frame, (Data, TopicData))]
-    assert sent[:2] == [Data(2, 1, 0, None, b"all"), Data(2, 2, 0, "bob", b"mail")]
+    assert sent[:2] == [Data(2, 1, -1, None, b"all"), Data(2, 2, -1, "bob", b"mail")]
     assert isinstance(sent[2], TopicData)
 
 
@@ -121,7 +125,7 @@ def test_every_change_is_delivered_and_trims_the_outbox_with_the_cursor_that_cov
     rig.msg(0, 1, (1, rig.sub(kind=kind, body=b"why" if kind is Kind.NOSUB else b"")))
     assert (1, "refused") in rig.receipts if kind is Kind.NOSUB else rig.receipts == [(1, "stored")]
     trimmed = rig.saved(OutboxTrimmed)
-    assert bool(trimmed) == (kind is Kind.NOSUB), "a refusal is saved at once"
+    assert trimmed, "it is saved with the token's `past`"
     change = rig.take()
     assert (change.kind, change.body) == (kind, b"why" if kind is Kind.NOSUB else b"")
     rig.ack(change)
@@ -136,9 +140,10 @@ def test_changes_of_another_incarnation_of_this_host_pass_silently(subscribed):
     assert rig.take() is None
     assert (rig.core.status()["outbox"], rig.receipts) == (1, [])
     rig.tick(after=SECOND)
-    assert rig.sent(Ack) == [Ack(1, 4)]
+    assert [frame.cursor for frame in rig.sent(Ack | Ping)] == [4]
 
 
+@without_token
 def test_a_change_delivered_and_not_acknowledged_comes_once_in_this_process_and_again_in_the_next(subscribed, shape):
     rig = subscribed
     rig.msg(0, 1, (1, rig.sub()))
@@ -155,6 +160,7 @@ def test_a_change_delivered_and_not_acknowledged_comes_once_in_this_process_and_
 # ---- retained messages ----
 
 
+@without_token
 def test_the_retained_message_comes_after_its_subscription(subscribed):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED, hlc=9)))
@@ -170,6 +176,7 @@ def test_the_retained_message_comes_after_its_subscription(subscribed):
     assert rig.disk.seen == {1: 5, 9: 0}, "a retained message does not affect `seen`"
 
 
+@without_token
 def test_an_older_retained_message_drops_no_remembered_id(subscribed, shape):
     """Retained messages are exempt from the rule that an origin's lower numbers never come again."""
     rig = subscribed
@@ -191,6 +198,7 @@ def test_an_older_retained_message_drops_no_remembered_id(subscribed, shape):
     assert rig.disk.seen[3] == 5
 
 
+@without_token
 def test_the_same_value_replayed_is_not_delivered_again_and_another_one_is(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
@@ -208,6 +216,7 @@ def test_the_same_value_replayed_is_not_delivered_again_and_another_one_is(subsc
     assert (rig.disk.cursor, rig.disk.late) == (21, {})
 
 
+@without_token
 def test_a_retained_message_that_was_never_delivered_comes_again_without_its_subscription(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
@@ -217,6 +226,7 @@ def test_a_retained_message_that_was_never_delivered_comes_again_without_its_sub
     assert shape(rig.take_all()) == [(Kind.RETAINED, (3, 1), True)]
 
 
+@without_token
 def test_a_retained_message_that_follows_in_the_stream_this_time_holds_nothing_up(subscribed, shape):
     """At the former station it preceded the subscription; here it follows, and is delivered once."""
     rig = subscribed
@@ -243,6 +253,7 @@ def test_the_position_delivered_counts_a_subscription_before_its_retained_messag
     assert places == [1, 2, 4, 9]
 
 
+@without_token
 def test_late_acknowledgement_of_a_subscription_is_durable_and_its_retained_message_comes_again(subscribed, shape):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))
@@ -260,6 +271,7 @@ def test_late_acknowledgement_of_a_subscription_is_durable_and_its_retained_mess
     assert (rig.disk.cursor, rig.disk.late) == (51, {})
 
 
+@without_token
 def test_late_acknowledgements_of_both_hold_in_this_process(subscribed):
     rig = subscribed
     rig.msg(0, 2, (2, rig.sub()), (2, rig.on(3, 1, Kind.RETAINED)))

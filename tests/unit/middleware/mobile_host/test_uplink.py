@@ -38,7 +38,7 @@ def test_the_outbox_is_sent_after_the_welcome_without_stored_messages(rig):
         rig.submit(body)
     rig.reattach(at=7, last_number=1)
     assert rig.saved(Welcomed)
-    assert rig.sent() == [Ack(2, 7), Data(2, 2, 7, None, b"2"), Data(2, 3, 7, None, b"3")]
+    assert rig.sent() == [Ack(2, 7, (0,)), Data(2, 2, 7, None, b"2"), Data(2, 3, 7, None, b"3")]
     assert rig.receipts == [(1, "stored")]
     assert list(rig.disk.outbox) == [2, 3]
 
@@ -80,7 +80,7 @@ def test_own_message_coming_back_is_delivered_and_leaves_the_outbox(rig, make_it
     delivered = rig.take()
     assert delivered.own
     rig.ack(delivered)
-    assert rig.effects[0].facts == (OutboxTrimmed(1), Acked(1, 1, (), ((1, 5),)))
+    assert rig.saved(Acked) == [Acked(1, 1, (), ((1, 5),))] and list(rig.disk.outbox) == [2]
 
 
 def test_what_was_sent_before_a_message_that_came_back_is_stored_too(rig, make_item):
@@ -109,7 +109,7 @@ def test_refused_mail_fails_its_receipt_and_is_delivered_to_no_host(rig, make_it
     assert rig.take() is None
     assert rig.core.status()["outbox"] == 0
     rig.tick(after=SECOND)
-    assert rig.sent(Ack) == [Ack(1, 1)]
+    assert rig.sent(Ack) == [Ack(1, 1, (0, 5))]
 
 
 def test_refusal_after_the_uack_is_reported_as_well(rig, make_item):

@@ -12,6 +12,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Claims, Link, LinkFrame, NoLink, Refusal, WentBack
 from roamcast.middleware.peer_link.core import (
     NOLINK_INTERVAL,
+    OLDER_FOR,
     PROBE,
     PROBES_MAX,
     PROBES_MAX_ACTIVE,
@@ -20,6 +21,7 @@ from roamcast.middleware.peer_link.core import (
     SETTLE,
     UNSENT_RETRY,
     Links,
+    is_from_older_release,
 )
 from roamcast.middleware.peer_link.effects import (
     Answer,
@@ -119,14 +121,15 @@ def test_a_peer_that_ignores_probes_becomes_unresponsive(is_active: bool, most: 
     """A peer that is active on its own connection gets longer, since the outgoing one may only be slow."""
     a, b = Station(1), Station(2)
     link_pair(a, b)
+    a.links.introduced(channel := "from b", 2, next_link(b), 0, WALL)
     for i in range(1, most + 1):
         if is_active:
-            a.links.frame_received(2, i * PROBE - 1)
+            a.links.received(channel, i * PROBE - 1, WALL)
         assert kinds(a.links.run_timers(i * PROBE, WALL)) == ["SendLink"]
         a.links.unsent(2, i * PROBE)
         assert not a.links.is_unresponsive(2) and a.links.is_linked(2)
     if is_active:
-        a.links.frame_received(2, (most + 1) * PROBE - 1)
+        a.links.received(channel, (most + 1) * PROBE - 1, WALL)
     assert a.links.run_timers((most + 1) * PROBE, WALL) == []
     assert a.links.is_unresponsive(2) and a.links.next_deadline() == (most + 2) * PROBE
     a.links.disconnected(2)
@@ -260,30 +263,17 @@ def test_a_mismatched_link_is_refused_on_both_sides_with_the_reason(change: dict
 
 def test_another_minor_version_links() -> None:
     a, b = Station(1), Station(2)
-    b.links.introduced("x", 1, replace(next_link(a), version=(2, 9)), 0, WALL)
+    b.links.introduced("x", 1, replace(next_link(a), version=(3, 9)), 0, WALL)
     assert b.links.slot_of("x") == 1
 
 
 def test_the_version_refusal_names_both_versions() -> None:
     b = Station(2)
-    refusal = answer(b.links.introduced("x", 1, replace(next_link(Station(1)), version=(3, 1)), 0, WALL))
-    assert isinstance(refusal, Refusal) and "3.1" in refusal.text and "2.4" in refusal.text
+    refusal = answer(b.links.introduced("x", 1, replace(next_link(Station(1)), version=(4, 1)), 0, WALL))
+    assert isinstance(refusal, Refusal) and "4.1" in refusal.text and "3.0" in refusal.text
 
 
-OLD_REFUSAL = Refusal("version", "yours 2.0, mine 1.1")
-
-
-@pytest.mark.parametrize("old_connects", [False, True])
-def test_a_version_refusal_gives_cause_and_remedy_whichever_side_connects(old_connects: bool) -> None:
-    new = Station(1)
-    if old_connects:
-        effects = new.links.introduced("x", 2, replace(next_link(Station(2)), version=(1, 1)), 0, WALL)
-    else:
-        effects = new.links.answered(2, OLD_REFUSAL, 0, WALL)
-    (text,) = [effect.fields["text"] for effect in effects if isinstance(effect, Notice)]
-    assert text.startswith("'s2' uses station link 1.1 and 's1' uses 2.4;")
-    assert "Upgrade all stations" in text and "no message is lost" in text
-    assert new.links.status(0)[0]["refusal"] == f"version: {text}"
+OLD_REFUSAL = Refusal("version", "'s2' uses station link 2.4 and 's1' uses 3.0; stations link only if ...")
 
 
 @pytest.mark.parametrize("steps", list(itertools.permutations(["connected", "refusal", "link"])), ids="-".join)
@@ -449,3 +439,53 @@ def test_a_link_that_an_acknowledgement_has_overtaken_is_repeated() -> None:
     b.acknowledged[1] = {3: 3}
     assert a.links.answered(2, answer(b.links.introduced("ab", 1, late, 0, WALL)), PROBE, WALL) == []
     assert Linked(2) in link_pair(a, b, PROBE)
+
+
+def meet_older_peer(station: Station, way: str, now: int = 0) -> None:
+    if way == "link":
+        station.links.introduced("x", 2, replace(next_link(Station(2)), version=(2, 4)), now, WALL)
+    else:
+        station.links.answered(2, OLD_REFUSAL, now, WALL)
+
+
+def test_an_older_peer_is_refused_with_the_upgrade_step() -> None:
+    refusal = answer(Station(1).links.introduced("x", 2, replace(next_link(Station(2)), version=(2, 4)), 0, WALL))
+    assert isinstance(refusal, Refusal) and refusal.text.startswith("'s2' uses station link 2.4 and 's1' uses 3.0;")
+    assert "Stop all stations of the group, upgrade them" in refusal.text
+    assert is_from_older_release(refusal, "s1") and not is_from_older_release(refusal, "s2")
+
+
+@pytest.mark.parametrize("way", ["link", "refusal"])
+@pytest.mark.parametrize("end", ["closed", "upgraded", "silent", "removed"])
+def test_an_older_peer_is_listed_while_it_runs(way: str, end: str) -> None:
+    new = Station(1)
+    meet_older_peer(new, way)
+    meet_older_peer(new, way, RETRY_MAX)
+    new.links.disconnected(2)  # the driver replaces the connection
+    new.links.run_timers(2 * RETRY_MAX, WALL)
+    assert list(new.links.older) == ["s2"]
+    if end == "closed":
+        new.links.closed_by_peer(2)
+    elif end == "upgraded":
+        new.links.introduced("y", 2, next_link(Station(2)), 2 * RETRY_MAX, WALL)
+    elif end == "silent":
+        new.links.run_timers(RETRY_MAX + OLDER_FOR, WALL)
+    else:
+        new.links.set_members([], {})
+    assert not new.links.older
+
+
+@pytest.mark.parametrize(("user", "version"), [(None, (2, 4)), (3, (2, 4)), (2, (4, 0))])
+def test_neither_another_key_nor_a_newer_release_counts_as_an_older_peer(user, version) -> None:
+    station = Station(1)
+    station.links.introduced("x", user, replace(next_link(Station(2)), version=version), 0, WALL)
+    station.links.answered(2, Refusal("version", "'s1' uses station link 3.0 and 's2' uses 4.0; ..."), 0, WALL)
+    assert not station.links.older
+
+
+def test_a_question_for_the_version_is_answered_and_changes_nothing() -> None:
+    a, b = Station(1), Station(2)
+    link_pair(a, b)
+    question = replace(next_link(Station(2)), boot=0, starts=0)
+    assert a.links.introduced("asking", 2, question, 0, WALL) == [Answer("asking", NoLink())]
+    assert a.links.is_linked(2) and a.links.slot_of("asking") is None

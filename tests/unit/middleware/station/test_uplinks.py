@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from roamcast.middleware.model.host_frames import Data, Uack, Wait, Welcome
+from roamcast.middleware.model.host_frames import Data, LinkOptions, Uack, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch, HandoffReq
 
@@ -24,6 +24,7 @@ def test_closed_uplinks_accept_nothing_and_give_the_reason(duo):
     assert net.cores[1].status()["uplinks"] == "disk full"
     net.tick(1, lambda core: core.set_uplinks(None))
     w.resend()
+    net.deliver()
     assert not w.outbox and a.got == [b"x"]
     assert net.cores[1].status()["uplinks"] == "open"
 
@@ -49,9 +50,9 @@ def test_closed_uplinks_close_nothing_else(duo):
     net.run(12 * SECOND)
     assert a.got == [b"m"] and not any(disk.rows for disk in net.disks.values())
     a.hello(1)
-    assert [type(word) for word in a.received[:2]] == [Welcome, Wait]
+    assert [type(word) for word in a.received[:3]] == [LinkOptions, Welcome, Wait]
     a.arrive(2)
-    a.send(b"n")
+    a.write(b"n")
     assert w.got[-1] == b"n"
 
 
@@ -85,12 +86,29 @@ def test_a_first_attach_waits_for_a_number(make_net):
     a = net.enrol("a")
     net.crash(1)
     net.start(1, linked=False)
+    net.run(2 * SECOND)  # the peer's heartbeat rules out a rival device
     a.hello(1)
     assert not a.frames(Welcome) and len(waits(a.received)) == 1
     net.run(11 * SECOND)
     assert len(waits(a.received)) == 3, "WAIT is repeated every five seconds"
     net.tick(1, lambda core: core.set_linked())
+    net.deliver()
     assert a.frames(Welcome)
+    a.ack()
+    net.run(2 * SECOND)
+    assert net.disks[2].hosts[a.number].incarnation == a.incarnation
+
+
+def test_a_first_attach_that_may_have_a_rival_is_confirmed_once_a_peer_has_answered(make_net):
+    """The host gets a join order and WELCOME at once, but its JOIN entry needs a number."""
+    net = make_net(1, 2)
+    a = net.enrol("a")
+    stored = net.disks[1].streams[1].stored
+    net.crash(1)
+    net.start(1, linked=False)
+    a.arrive(1)
+    assert waits(a.received) and net.disks[1].streams[1].stored == stored
+    net.tick(1, lambda core: core.set_linked())
     a.ack()
     net.run(2 * SECOND)
     assert net.disks[2].hosts[a.number].incarnation == a.incarnation
@@ -101,6 +119,7 @@ def test_a_held_hello_goes_with_its_channel(make_net):
     a = net.enrol("a")
     net.crash(1)
     net.start(1, linked=False)
+    net.run(2 * SECOND)  # the peer's heartbeat rules out a rival device
     a.hello(1)
     a.cut()
     net.tick(1, lambda core: core.set_linked())
@@ -115,6 +134,7 @@ def test_a_full_log_makes_hosts_wait_for_the_station_that_holds_it(duo):
     """Recent entries for a stopped station fill the log. WAIT names that station, and its return ends the wait."""
     net, a, w = duo(retain_rows=20, spool_grace=600 * SECOND)
     net.crash(2)
+    net.wait_for_one_copy(1)
     for i in range(40):
         w.send(b"%d" % i)
         w.ack()
@@ -138,9 +158,9 @@ def test_a_full_log_makes_hosts_wait_for_the_station_that_holds_it(duo):
 # ---- a former station that is down ----
 
 
-def test_waiting_for_the_former_station(duo):
+def test_a_host_without_a_token_waits_for_the_former_station(duo):
     """WAIT(former station) at once and every five seconds; welcomed soon after its return."""
-    net, a, _ = duo()
+    net, a, _ = duo(tokenless="a")
     net.crash(1)
     net.run(20 * SECOND)
     since = net.now
@@ -155,8 +175,8 @@ def test_waiting_for_the_former_station(duo):
 
 
 def test_a_slow_former_station_is_asked_again_with_growing_pauses(duo):
-    """250 ms doubling to 5 s."""
-    net, a, _ = duo()
+    """250 ms doubling to 5 s. A host with a token would be admitted after a second."""
+    net, a, _ = duo(tokenless="a")
     net.lose = lambda source, target, frame: isinstance(frame, HandoffReq)
     net.sent.clear()
     a.hello(2)
@@ -200,15 +220,15 @@ def test_a_tick_that_could_not_be_stored_is_as_if_it_had_not_been(duo):
     for host in (a, w):
         host.attach(1)
     w.resend()
+    net.deliver()
     assert a.got == w.got == [b"x"]
 
 
 def test_a_start_on_an_emptied_log(duo):
     """Both stations restart after all entries were collected. Numbers and positions continue without duplicates."""
     net, a, w = duo()
-    w.send(b"1")
+    w.write(b"1")
     a.ack()
-    w.ack()
     net.run(12 * SECOND)
     assert not net.disks[1].rows and not net.disks[2].rows
     position = net.disks[1].last_position
@@ -256,7 +276,7 @@ def test_the_hybrid_clock_travels_with_the_host(duo):
     a.hello(2)
     net.deliver()
     net.release()
-    a.send(b"2")
+    a.write(b"2")
     assert net.disks[2].rows[2, 1].hlc > first and a.got == [b"1", b"2"]
 
 
@@ -293,11 +313,10 @@ def test_idle_stations_send_only_heartbeats(duo):
     """An idle station sends one CLAIMS per heartbeat and nothing else, even with a backlog for absent hosts."""
     net, a, w = duo()
     a.cut()
-    w.send(b"m")
-    w.ack()
+    w.write(b"m")
     net.run(60 * SECOND)
     net.sent.clear()
     net.run(100 * SECOND)
     kinds = {type(frame).__name__ for _, _, frame in net.sent}
     assert kinds == {"Claims"}
-    assert len(net.sent) <= 2 * (100 // 5 + 1)
+    assert len(net.sent) <= 2 * (100 * SECOND // net.settings.heartbeat + 1)

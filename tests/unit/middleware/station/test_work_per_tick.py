@@ -109,9 +109,9 @@ def test_hosts_that_are_queued_for_the_backlog_are_not_visited_before_their_turn
 
 def waiting_at_the_second_station(size: int):
     """Return the stations, a host at the second, and `size` hosts that wait there for an entry that is held."""
-    net, writer, (local, *hosts) = fleet(size + 1, 1, 2)
+    net, writer, (local, *hosts) = fleet(size + 1, 1, 2, 3)
     local.arrive(2)
-    net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and source == 1
+    net.hold = lambda source, target, frame: isinstance(frame, DataBatch) and (frame.origin, target) == (1, 2)
     writer.write(b"past")
     for host in hosts:
         host.ack()
@@ -123,9 +123,11 @@ def waiting_at_the_second_station(size: int):
 
 def test_a_new_entry_resumes_a_share_of_the_waiting_attempts():
     def work(size: int) -> int:
-        _, local, _ = waiting_at_the_second_station(size)
+        net, local, _ = waiting_at_the_second_station(size)
         with counting_lines() as lines:
             local.send(b"x", local.name)
+            net.deliver()
+        assert local.got == [b"x"]
         return lines.count
 
     assert_constant(work)

@@ -84,7 +84,7 @@ def test_a_group_holds_more_than_one_list_can(admin: Admin, shell: Shell) -> Non
     assert admin.groups.set("crew", names).keys == ("groups/crew",)
     assert list(admin.groups.get("crew").hosts) == admin.config.get("groups/crew").value == names
     assert [entry.key for entry in admin.config.list("groups/")] == ["groups/crew"]
-    assert shell.station("groups list")[1].endswith(f"{names[19]} and 430 more\n")
+    assert shell.station("host-groups list")[1].endswith(f"{names[19]} and 430 more\n")
     admin.config.set("groups/crew", f"bob, {names[7]}")
     assert admin.groups.get("crew").hosts == (names[7], "bob")
     admin.groups.drop("crew", names[7])
@@ -98,10 +98,10 @@ def test_a_command_reports_all_unknown_names_of_the_list_that_it_changes(admin: 
     admin.hosts.enrol("ann")
     admin.topics.add("news", send="bob")
     for line, lacking in (
-        ("groups set crew ann bob", {"groups/crew": ["bob"]}),
-        ("groups add crew cyd", {"groups/crew": ["bob", "cyd"]}),
-        ("groups add crew cyd", {}),
-        ("groups drop crew bob", {"groups/crew": ["cyd"]}),
+        ("host-groups set crew ann bob", {"groups/crew": ["bob"]}),
+        ("host-groups add crew cyd", {"groups/crew": ["bob", "cyd"]}),
+        ("host-groups add crew cyd", {}),
+        ("host-groups drop crew bob", {"groups/crew": ["cyd"]}),
         ("topics grant news send cyd", {"topics/news/send": ["bob", "cyd"]}),
         ("topics revoke news send bob", {"topics/news/send": ["cyd"]}),
     ):
@@ -109,7 +109,7 @@ def test_a_command_reports_all_unknown_names_of_the_list_that_it_changes(admin: 
 
 
 def test_names_that_differ_only_in_case_get_a_warning(shell: Shell) -> None:
-    for line in ("hosts enroll {} --out -", "topics add {}", "groups set {}"):
+    for line in ("hosts enroll {} --out -", "topics add {}", "host-groups set {}"):
         assert shell.station(line.format("ada"))[::2] == (0, "")
         code, _, errors = shell.station(line.format("Ada"))
         assert code == 0 and errors.startswith("warning: ") and "'ada'" in errors

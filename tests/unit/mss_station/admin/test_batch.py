@@ -64,7 +64,7 @@ def test_the_command_enrols_a_table_and_can_be_repeated(
     assert main([*command, "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
     assert (report["enrolled"], report["already_enrolled"]) == ([], ["ann", "bob"]) and (out / "bob.toml").exists()
-    assert main(["groups", "drop", str(admin.path), "crew", "--file", str(tmp_path / "fleet.csv")]) == 0
+    assert main(["host-groups", "drop", str(admin.path), "crew", "--file", str(tmp_path / "fleet.csv")]) == 0
     assert main(["hosts", "revoke", str(admin.path), "--file", str(tmp_path / "fleet.csv")]) == 0
     assert admin.groups.get("crew").hosts == () and all(host.revoked for host in admin.hosts.list())
 
@@ -75,7 +75,7 @@ def test_a_repeated_enrolment_restores_no_membership(admin: Admin, out: Path) ->
     assert admin.hosts.enrol_many(hosts[:2], out).warnings == ()
     admin.groups.drop("crew", "ann")
     (warning,) = admin.hosts.enrol_many(hosts, out).warnings
-    assert "not added to group crew: ann;" in warning and "groups add" in warning
+    assert "not added to group crew: ann;" in warning and "host-groups add" in warning
     assert admin.hosts.enrol("ann", out=out / "ann.toml", groups=["crew", "night"]).warnings == (warning,)
     (out / "ann.toml").unlink()
     admin.groups.delete("night")

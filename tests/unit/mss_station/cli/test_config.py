@@ -317,6 +317,7 @@ def test_declare_fresh_needs_a_running_station(operator: Operator) -> None:
 
 def test_retire_lost_explains_that_the_backlog_is_kept_until_it_is_released(fake_station, capsys) -> None:
     done = {"id": "s2", "state": "lost", "slot": 2, "released": False, "parts": False}
+    done |= {"copies_before": 1, "copies_after": 1, "stranded": 0, "stranded_examples": []}
     fake_station.script = lambda request: {"ok": True, "done": done}
     assert main(["stations", "retire", str(fake_station.path), "s2", "--lost"]) == 0
     out = capsys.readouterr().out
@@ -324,10 +325,10 @@ def test_retire_lost_explains_that_the_backlog_is_kept_until_it_is_released(fake
     assert "Messages stored only on s2 are lost" in out and "Warning" not in out
 
 
-def test_one_copy_with_failover_gets_a_warning(operator: Operator) -> None:
+def test_one_copy_gets_a_warning(operator: Operator) -> None:
     for key, value, warns in [
-        ("copies", "1", False),
-        ("failover", "on", True),
+        ("copies", "1", True),
+        ("failover", "on", False),
         ("away-max", "2d", False),
         ("copies", "auto", False),
         ("copies", "1", True),
@@ -335,3 +336,17 @@ def test_one_copy_with_failover_gets_a_warning(operator: Operator) -> None:
         code, _, error = operator.run("config set", f"settings/{key}", value)
         assert code == 0 and len(error.splitlines()) == warns, (key, value)
         assert ("can lose acknowledged messages" in error) == warns
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "text"),
+    [
+        ("failover", "off", "set copies to 1"),
+        ("failover", "false", "could otherwise lose stored messages"),
+        ("lean-bodies", "1000", "every station stores every body; leave it out"),
+        ("publish-peers", "1", "was withdrawn"),
+    ],
+)
+def test_a_withdrawn_mode_is_refused_with_the_remedy(operator: Operator, name: str, value: str, text: str) -> None:
+    code, _, error = operator.run("config set", f"settings/{name}", value)
+    assert code == 2 and text in error

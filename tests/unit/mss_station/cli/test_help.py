@@ -35,20 +35,8 @@ def test_help_lists_each_command_once_under_a_heading() -> None:
     text = TOP.format_help()
     headings = re.findall(r"^([a-z ]+):$", text, re.MULTILINE)
     assert headings == ["options", "develop", "set up", "run", "inspect", "administer", "repair"]
-    names = {command.prog.split()[1] for command in commands(TOP)} - {"message", "messages"}
+    names = {command.prog.split()[1] for command in commands(TOP)}
     assert sorted(re.findall(r"^  ([a-z][a-z-]*) +[A-Z]", text, re.MULTILINE)) == sorted(names)
-
-
-@pytest.mark.parametrize(
-    ("earlier", "current", "rest"),
-    [
-        ("message", "mail send", "north south hello --timeout 3 --json"),
-        ("messages", "mail read", "north --follow --keep"),
-        ("groups", "host-groups", "add north crew ada"),
-    ],
-)
-def test_an_earlier_spelling_means_the_same(earlier: str, current: str, rest: str) -> None:
-    assert TOP.parse_args(f"{earlier} {rest}".split()) == TOP.parse_args(f"{current} {rest}".split())
 
 
 @pytest.mark.parametrize("module", MODULES)

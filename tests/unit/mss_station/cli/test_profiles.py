@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import json
 import random
-from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.config_records import Entry, PutEntry, Version
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.profiles import differences
 from roamcast.mss_station.backend.api.access import check_groups, check_may_manage
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.setup.tokens import ApiToken, Scope
 from roamcast.mss_station.store import read_lan
-from tests.unit.mss_station.cli.stopped_station import LATE
 
 APPLY = "config apply open-signup"
 
@@ -99,11 +95,3 @@ def test_the_default_does_not_depend_on_the_order_of_arrival(operator, seed):
         assert senders(registry) == {"ann"}
         registry.drop("settings/topic-default")
         assert senders(registry) == {"ann", "bob", "eve"}
-
-
-def test_settings_that_an_older_station_would_ignore_are_refused(operator):
-    older = replace(read_configuration(operator.path)[2].own_record(), link=1)
-    operator.put(PutEntry(Entry("stations/s1", Version(LATE, 0, "s1", 1), schema.station_value(older))))
-    for line in (APPLY, "config set settings/topic-default nobody", "config set settings/spool-bytes-max off"):
-        assert "first upgrade and start s1" in operator.refused(line)
-    operator.output("config set settings/spool-bytes-max 1GiB")

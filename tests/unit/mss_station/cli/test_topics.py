@@ -110,10 +110,10 @@ def test_revoking_everybody_closes_an_open_topic(operator: Operator) -> None:
 
 
 def test_a_permission_held_through_a_group_cannot_be_revoked_directly(operator: Operator) -> None:
-    operator.output("groups set crew ann bob")
+    operator.output("host-groups set crew ann bob")
     operator.output("topics add news --receive @crew")
     text = operator.refused("topics revoke news receive ann")
-    assert "ann may receive on 'news' as a member of @crew" in text and "groups drop DIR crew ann" in text
+    assert "ann may receive on 'news' as a member of @crew" in text and "host-groups drop DIR crew ann" in text
     operator.output("topics revoke news receive @crew")
     assert operator.permitted("news", "receive") == ()
 
@@ -129,11 +129,11 @@ def test_a_permission_held_through_a_group_cannot_be_revoked_directly(operator: 
         ("topics grant news send a/b", "is not a host name"),
         ("topics revoke x send ann", "there is no topic 'x'"),
         ("topics remove x", "there is no topic 'x'"),
-        ("groups set a/b ann", "not a valid group name"),
-        ("groups set crew @other", "groups/crew: '@other' is not a host name"),
-        ("groups set crew *", "groups/crew: '*' is not a host name"),
-        ("groups drop crew ann", "there is no group 'crew'"),
-        ("groups delete crew", "there is no group 'crew'"),
+        ("host-groups set a/b ann", "not a valid group name"),
+        ("host-groups set crew @other", "groups/crew: '@other' is not a host name"),
+        ("host-groups set crew *", "groups/crew: '*' is not a host name"),
+        ("host-groups drop crew ann", "there is no group 'crew'"),
+        ("host-groups delete crew", "there is no group 'crew'"),
         ("config set topics/x {}", "there is no topic 'x'"),
         ("config set topics/x/send ann", "there is no topic 'x'"),
         ("config set topics/news/see ann", "must be topics/<topic>, topics/<topic>/send or topics/<topic>/receive"),
@@ -174,20 +174,24 @@ def test_topics_are_bounded(operator: Operator, monkeypatch: pytest.MonkeyPatch)
 
 
 def test_a_group_is_set_changed_listed_and_deleted(operator: Operator) -> None:
-    assert operator.output("groups list") == "no groups\n"
-    text = operator.output("groups set crew ann zoe")
+    assert operator.output("host-groups list") == "no groups\n"
+    text = operator.output("host-groups set crew ann zoe")
     assert text == f"hosts of group crew: ann, zoe\nno such host or group yet: zoe\n{ARRIVES}"
-    assert operator.output("groups add crew ann") == "nothing to change\n"
-    operator.output("groups add @crew bob")
-    operator.output("groups drop crew zoe eve")
-    operator.output("groups add deck ann")
-    operator.output("groups set shore")
-    assert operator.json("groups list") == {"crew": ["ann", "bob"], "deck": ["ann"], "shore": []}
-    assert operator.output("groups list").splitlines()[1:] == ["crew     ann, bob", "deck     ann", "shore    nobody"]
-    operator.output("groups drop deck ann")
-    text = operator.output("groups delete crew")
+    assert operator.output("host-groups add crew ann") == "nothing to change\n"
+    operator.output("host-groups add @crew bob")
+    operator.output("host-groups drop crew zoe eve")
+    operator.output("host-groups add deck ann")
+    operator.output("host-groups set shore")
+    assert operator.json("host-groups list") == {"crew": ["ann", "bob"], "deck": ["ann"], "shore": []}
+    assert operator.output("host-groups list").splitlines()[1:] == [
+        "crew     ann, bob",
+        "deck     ann",
+        "shore    nobody",
+    ]
+    operator.output("host-groups drop deck ann")
+    text = operator.output("host-groups delete crew")
     assert text == f"group crew is deleted: in permission lists it matches no host\n{ARRIVES}"
-    assert operator.json("groups list") == {"deck": [], "shore": []}
+    assert operator.json("host-groups list") == {"deck": [], "shore": []}
 
 
 # ---- the same by config ----

@@ -226,10 +226,10 @@ def test_an_incomplete_station_creates_hosts_and_groups_with_low_priority(incomp
 
 def test_a_new_station_gets_the_settings_before_it_compares_anything(pair: Pair) -> None:
     one = pair.one
-    one.tick(lambda port: port.put(schema.FAILOVER_KEY, schema.setting_value("on")))
+    one.tick(lambda port: port.put(schema.setting_key("presence"), schema.setting_value("on")))
     pair.settle()
     new = StationRecord("s3", 3, 3, "tcp://s3:1", "tcp://s3:2", (generate().public,), ("ab" * 32,))
     one.tick(lambda port: port.put(schema.station_key("s3"), schema.station_value(new)))
     (first,) = [packet for packet in one.taken() if packet.sums]
     one.receive(3, LanAck(first.number))
-    assert [entry.key for packet in one.taken() for entry in packet.entries] == [schema.FAILOVER_KEY]
+    assert [entry.key for packet in one.taken() for entry in packet.entries] == [schema.setting_key("presence")]

@@ -17,7 +17,6 @@ from roamcast.mss_station.config.settings import (
     check_pairs,
     contradictions,
     core_settings,
-    failover_advice,
     setting,
 )
 from roamcast.mss_station.errors import SchemaError
@@ -62,7 +61,7 @@ def test_every_setting_is_described() -> None:
         ("spool-bytes-max", "256MB", 256_000_000),
         ("retain-rows", "2_000_000", 2_000_000),
         ("presence", "Yes", "on"),
-        ("failover", "false", "off"),
+        ("failover", "true", "on"),
         ("log-level", "INFO ", "info"),
         ("clusters", " Flat", ""),
         ("sender-rate", "Off", 0),
@@ -133,32 +132,26 @@ def test_an_unknown_name_is_refused_with_suggestions(name: str, message: str) ->
 @pytest.mark.parametrize(
     ("values", "copies", "heartbeat_s", "down_after_s"),
     [
-        ({}, 1, 5, 15),
-        ({"copies": "auto"}, AUTO_COPIES, 5, 15),
-        ({"failover": "on"}, AUTO_COPIES, 1, 3),
-        ({"failover": "on", "copies": 1, "down-after": 20 * SECOND}, 1, 1, 20),
-        ({"failover": "on", "heartbeat": 2 * SECOND}, AUTO_COPIES, 2, 6),
-        ({"failover": "on", "heartbeat": 10 * SECOND}, AUTO_COPIES, 10, 15),
-        ({"failover": "on", "heartbeat": 10 * SECOND, "down-after": SECOND}, AUTO_COPIES, 1, 3),
+        ({}, AUTO_COPIES, 1, 3),
+        ({"copies": 1, "down-after": 20 * SECOND}, 1, 1, 20),
+        ({"heartbeat": SECOND // 10}, AUTO_COPIES, 0.1, 3),
+        ({"heartbeat": 2 * SECOND}, AUTO_COPIES, 2, 6),
+        ({"heartbeat": 10 * SECOND}, AUTO_COPIES, 10, 15),
+        ({"heartbeat": 10 * SECOND, "down-after": SECOND}, AUTO_COPIES, 1, 3),
     ],
 )
-def test_failover_changes_only_the_defaults(
-    values: dict[str, Any], copies: int, heartbeat_s: int, down_after_s: int
+def test_the_default_of_down_after_follows_the_heartbeat(
+    values: dict[str, Any], copies: int, heartbeat_s: float, down_after_s: int
 ) -> None:
-    assert core_settings(values) == Settings(
-        failover="failover" in values, copies=copies, heartbeat=heartbeat_s * SECOND, down_after=down_after_s * SECOND
-    )
+    expected = Settings(copies=copies, heartbeat=round(heartbeat_s * SECOND), down_after=down_after_s * SECOND)
+    assert core_settings(values) == expected
 
 
-def test_failover_stays_on_while_a_setting_needs_its_defaults() -> None:
-    check_pairs({"failover": "on", "down-after": 2 * SECOND}, "down-after")
-    with pytest.raises(SchemaError, match="5s is above 2s; lower settings/heartbeat first"):
-        check_pairs({"failover": "off", "down-after": 2 * SECOND}, "failover")
-
-
-def test_failover_is_recommended_from_three_stations_on() -> None:
-    assert "settings/failover on" in str(failover_advice(3, False))
-    assert failover_advice(2, False) is None and failover_advice(3, True) is None
+@pytest.mark.parametrize("values", [{"heartbeat": 15 * SECOND}, {"heartbeat": 5 * SECOND}, {"down-after": 5 * SECOND}])
+def test_a_value_that_was_stored_beside_the_defaults_5s_and_15s_applies(values: dict[str, Any]) -> None:
+    ((name, value),) = values.items()
+    check_pairs(values, name)
+    assert getattr(core_settings(values), name.replace("-", "_")) == value
 
 
 def test_two_settings_may_not_contradict_each_other() -> None:

@@ -14,6 +14,7 @@ tests:
       - {series: 'roamcast_peer_up{peer="south"}', values: 1x88 0 1x30}
       - {series: 'roamcast_peer_waiting_entries{peer="south"}', values: 5000-40x120}
       - {series: 'roamcast_problems{kind="upload_failed"}', values: 0x85 1x34}
+      - {series: 'roamcast_problems{kind="one_copy"}', values: 0x88 1 0x30}
       - {series: 'roamcast_disk_size_bytes', values: 100000x120}
       - {series: 'roamcast_disk_free_bytes', values: 50000x120}
       - {series: 'roamcast_backlog_bytes', values: 0+100x120}
@@ -40,6 +41,7 @@ tests:
       - {series: 'roamcast_peer_up{peer="south"}', values: 0x120}
       - {series: 'roamcast_peer_waiting_entries{peer="south"}', values: 7x120}
       - {series: 'roamcast_problems{kind="upload_failed"}', values: 1x120}
+      - {series: 'roamcast_problems{kind="one_copy"}', values: 1x120}
       - {series: 'roamcast_disk_size_bytes', values: 100000x120}
       - {series: 'roamcast_disk_free_bytes', values: 15000x120}
       - {series: 'roamcast_backlog_bytes', values: 0+100x120}
@@ -60,6 +62,7 @@ tests:
           - {labels: 'ALERTS{alertname="RoamcastStationRestarting"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastPeerDown"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastMessagesHeldBack"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastOneCopy"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastProblem"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastDiskFilling"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBacklogWillFillDisk"}', value: 1}

@@ -26,6 +26,7 @@ from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snaps
         (Intake(backpressure="the log is full"), Reason.BACKPRESSURE),
         (Intake(wrong_clock_lead=-(10**9), awaits_peer=True), Reason.CLOCK_WRONG),
         (Intake(is_confirmed=False), Reason.UNCONFIRMED),
+        (Intake(older_peers="south runs an older release", awaits_peer=True), Reason.AWAITING_UPGRADE),
         (Intake(is_isolated=True, copies=2), Reason.NO_SECOND_COPY),
     ],
 )
@@ -55,9 +56,17 @@ def test_a_loop_that_waits_for_a_slow_disk_is_stuck_only_after_a_minute(sync_s: 
     assert assess(slow, 6 * STUCK_AFTER).reason is Reason.STUCK
 
 
+def test_a_pair_stays_ready_without_its_peer_and_reports_one_copy() -> None:
+    about_to = assess(snapshot(intake=Intake(copies=2, may_keep_one_copy=True), peers=(SOUTH_DOWN,)), 0)
+    assert about_to.ready and [problem.kind for problem in about_to.problems] == [ProblemKind.PEER_DOWN]
+    health = assess(snapshot(intake=Intake(may_keep_one_copy=True, has_one_copy=True), peers=(SOUTH,)), 0)
+    (problem,) = health.problems
+    assert health.ready and problem.kind is ProblemKind.ONE_COPY and "start south" in problem.text
+
+
 def test_every_kind_of_problem_leaves_the_station_ready() -> None:
     faults = Faults(True, "no space", "denied", "HTTP status 503", "skew", (("hill", "coast"),), 3, (2,), "a part", 0.3)
-    health = assess(snapshot(faults=faults, peers=(SOUTH_DOWN,)), 0)
+    health = assess(snapshot(intake=Intake(has_one_copy=True), faults=faults, peers=(SOUTH_DOWN,)), 0)
     assert health.ready and [problem.kind for problem in health.problems] == list(ProblemKind)
 
 

@@ -12,7 +12,6 @@ from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.net.auth import HANDSHAKES_BURST, Authenticator
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import generate
-from roamcast.transport.sockets.pubsub import PUBLISH
 from roamcast.transport.sockets.station import HOSTS, STATIONS
 from roamcast.transport.sockets.zap import TRY_LATER
 from tests.unit.mss_station.entries import OWN, entry
@@ -53,12 +52,6 @@ def test_a_key_is_valid_only_in_its_own_domain(rig: Rig) -> None:
     assert [rig.ask(HOSTS, key) for key in (ANN, DALE, generate().public)] == [f"host:ann/{ANN}", None, None]
     assert [rig.ask(STATIONS, key) for key in (DALE, ANN)] == ["station:dale", None]
     assert rig.ask("other", ANN) is None
-
-
-def test_only_active_peers_may_subscribe(rig: Rig) -> None:
-    """Hosts, joining stations and ended stations are refused."""
-    keys = (DALE, DALES_NEXT, CREEK, ANN, TOKEN)
-    assert [rig.ask(PUBLISH, key) for key in keys] == ["station:dale", "station:dale", None, None, None]
 
 
 def test_a_station_is_admitted_with_its_next_and_its_previous_key(rig: Rig) -> None:
@@ -135,7 +128,7 @@ def test_a_banned_host_is_refused_until_the_ban_ends(rig: Rig) -> None:
 
 @pytest.mark.parametrize(
     ("domain", "count", "text"),
-    [(HOSTS, 1, "1 connection from hosts,"), (PUBLISH, 2, "2 connections from subscribers,")],
+    [(HOSTS, 1, "1 connection from hosts,"), (STATIONS, 2, "2 connections from stations,")],
 )
 def test_refused_keys_are_logged_with_their_count(rig: Rig, caplog, domain: str, count: int, text: str) -> None:
     rig.access.report(domain, count, ANN, "127.0.0.1")

@@ -7,7 +7,6 @@ from collections.abc import Callable
 import pytest
 
 from roamcast.middleware.model.host_frames import (
-    VERSION_1_2,
     Ack,
     Data,
     Detach,
@@ -125,7 +124,7 @@ def test_a_burst_is_fed_before_its_durable_frame_until_the_reserve_is_used_up(ma
 
 def test_live_frames_of_the_same_tick_precede_a_durable_frame_in_a_full_queue(make_port: Callable[..., Port]) -> None:
     port = make_port()
-    port.router.arrive(A, "host:ann", hello("ann", version=VERSION_1_2))
+    port.router.arrive(A, "host:ann", hello("ann"))
     port.drain()
     for is_older, expected in ((False, [b"live", b"durable"]), (True, [b"durable"])):
         port.router.sent.clear()

@@ -3,7 +3,7 @@
 import pytest
 
 from roamcast.middleware.model.fragments import Fragment, split
-from roamcast.middleware.model.host_frames import VERSION_1_2, Ack, Data, DataRun, LiveFlow, NoSession
+from roamcast.middleware.model.host_frames import PROBE_VERSION, Ack, Data, DataRun, LiveFlow, NoSession
 from roamcast.mss_station.net.host_streams import BACKLOG_FRAMES_MAX, CHANNELS_PER_HOST, PROGRESS_INTERVAL
 from roamcast.mss_station.net.hosts import Failure
 from roamcast.transport.wire.host import encode_down, encode_up
@@ -15,10 +15,10 @@ FRAGMENTS = [(A, encode_down(fragment)) for fragment in split(LARGE)]
 
 @pytest.fixture
 def port(router):
-    """Ann on channel A speaks 1.2; Bob on channel B speaks 1.1."""
+    """Ann on channel A has asked for a session; Bob on channel B has only sent a probe."""
     port = Port(router)
-    router.arrive(A, "host:ann", hello("ann", version=VERSION_1_2))
-    router.arrive(B, "host:bob", hello("bob", version=(1, 1)))
+    router.arrive(A, "host:ann", hello("ann"))
+    router.arrive(B, "host:bob", hello("bob", 0, PROBE_VERSION))
     port.drain()
     return port
 
@@ -29,7 +29,7 @@ def from_ann(port, *frames, now=0):
     return [frame for _, _, frame in port.drain(now)]
 
 
-def test_only_agents_that_offered_it_get_fragments(port):
+def test_only_connections_that_asked_for_a_session_get_fragments(port):
     port.port.deliver((A, B), LARGE, 0)
     assert port.router.sent == [*FRAGMENTS, (B, LARGE)] and len(FRAGMENTS) == 3
 
@@ -88,7 +88,7 @@ def test_bad_fragments_do_not_reach_the_core(port, fragments):
 
 def test_old_connections_of_a_host_are_forgotten(port):
     for n in range(CHANNELS_PER_HOST):
-        port.router.arrive(b"\0new%d" % n, "host:ann", hello("ann", version=VERSION_1_2))
+        port.router.arrive(b"\0new%d" % n, "host:ann", hello("ann"))
     port.drain()
     assert port.port.failed.pop(A).gone
     assert from_ann(port, Fragment(0, 10, b"x")) == [] and port.sent_frames() == [(A, NoSession())]

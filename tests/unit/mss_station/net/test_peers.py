@@ -125,10 +125,10 @@ def test_a_linked_channel_belongs_to_the_key_that_linked_it(port: Port) -> None:
 
 
 def test_a_link_of_another_major_version_is_refused_even_if_its_layout_is_unknown(port: Port) -> None:
-    port.router.arrive(CHANNEL, "station:s2", b"\x83\x18\x20\x82\x03\x00\x61x")
+    port.router.arrive(CHANNEL, "station:s2", b"\x83\x18\x20\x82\x04\x00\x61x")
     port.drain()
     (refusal,) = port.answers()
-    assert isinstance(refusal, Refusal) and refusal.code == "version" and "3.0" in refusal.text
+    assert isinstance(refusal, Refusal) and refusal.code == "version" and "4.0" in refusal.text
 
 
 @pytest.mark.parametrize("data", [b"", b"\xff", b"\x82\x18\x63\x00"])
@@ -284,10 +284,10 @@ def test_a_one_time_key_cannot_use_the_channel_of_a_peer(port: Port) -> None:
 
 
 def test_a_join_of_another_major_version_is_refused(port: Port) -> None:
-    assert send_as_joiner(port, b"\x83\x18\x50\x82\x03\x00\x61x") == 0
+    assert send_as_joiner(port, b"\x83\x18\x50\x82\x04\x00\x61x") == 0
     refused = decode_join_answer(port.router.sent[-1][1])
     assert isinstance(refused, JoinRefused) and (refused.code, refused.wait) == ("version", False)
-    assert "3.0" in refused.text
+    assert "4.0" in refused.text
 
 
 def test_joins_are_rate_limited_per_key(port: Port) -> None:

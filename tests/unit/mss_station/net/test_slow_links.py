@@ -155,11 +155,8 @@ def rows(slot: int, count: int, size: int) -> tuple[Row, ...]:
 
 
 @pytest.fixture
-def network(router: Any, make_connection: Callable[[], Any]) -> Iterator[Network]:
-    made = Network({slot: Node(slot, type(router)(), make_connection) for slot in SLOTS})
-    yield made
-    for node in made.nodes.values():
-        node.port.pubsub.close()
+def network(router: Any, make_connection: Callable[[], Any]) -> Network:
+    return Network({slot: Node(slot, type(router)(), make_connection) for slot in SLOTS})
 
 
 @pytest.mark.quick("senders0-1-262144")

@@ -44,6 +44,6 @@ def test_the_station_does_not_reach_into_the_core(internals):
     assert found == [], "add a query or command to StationCore"
 
 
-@pytest.mark.parametrize("source", ["core.ledger.view", "self._engine.core.heir.obstacles()", "x = core.newcomer"])
+@pytest.mark.parametrize("source", ["core.station.view", "self._engine.core.drain.obstacles()", "x = core.newcomer"])
 def test_a_reach_is_detected(internals, source):
     assert len(list(reaches(source, internals))) == 1

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -26,8 +25,7 @@ class Rig:
         self.router = router
         metrics = Metrics()
         self.port = HostPort(router, Settings(), metrics, {}.get, lambda name, until: None, LiveBudget(lambda: 0))
-        committer: Any = SimpleNamespace(reason="no room", since=77)
-        self.waiting = TurnedAwayHosts(self.port, committer, 3)
+        self.waiting = TurnedAwayHosts(self.port, 3, lambda: ("no room", 77))
 
     def sent_frames(self) -> list[tuple[bytes, Any]]:
         reported = [(channel, decode_down(data)) for channel, data in self.router.sent]

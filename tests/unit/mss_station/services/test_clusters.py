@@ -121,7 +121,7 @@ def test_a_takeover_by_a_standby_appears_in_status_and_log() -> None:
     bench.split()
     bench.hear(1, 2, 4, 5)
     bench.monitor.poll()
-    bench.now += 14 * SECOND
+    bench.now += Settings().down_after - SECOND
     bench.hear(1, 4, 5)
     bench.monitor.poll()
     assert "notice.gateway_changed" not in bench.metrics.counters

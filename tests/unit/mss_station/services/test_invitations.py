@@ -136,9 +136,9 @@ def test_a_token_is_good_for_a_week_at_most(sponsor: Sponsor) -> None:
 
 def test_another_protocol_version_is_refused_with_both_versions(sponsor: Sponsor) -> None:
     token = sponsor.issue()
-    refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(1, 1)), NOW)
+    refused = sponsor.invitations.check(token.keys.public, replace(JOIN, version=(2, 4)), NOW)
     assert refused == JoinRefused(
-        "version", f"the joining station uses protocol version 1.1; the sponsor uses 2.4; {UPGRADE_FIRST}", False
+        "version", f"the joining station uses protocol version 2.4; the sponsor uses 3.0; {UPGRADE_FIRST}", False
     )
 
 
@@ -196,5 +196,5 @@ def test_an_endpoint_conflict_suggests_a_lost_store() -> None:
 
 
 def test_the_record_of_a_new_station_matches_its_join() -> None:
-    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY, link=4)
+    assert record_of(JOIN, 4) == replace(DALE, host_key=KEY)
     assert record_of(replace(JOIN, host_key=OTHER), 4).key_for_hosts == OTHER

@@ -124,13 +124,12 @@ def test_messages_wait_for_a_host_that_has_never_attached():
     assert scene.responsible() == [3] and scene.waiting(3) == "direct"
 
 
-@pytest.mark.parametrize("failover, deputies", [(True, [1]), (False, [])])
-def test_one_station_reports_a_host_and_with_failover_another_stands_in(failover, deputies):
-    scene = Scene(failover=failover)
+def test_one_station_reports_a_host_and_another_stands_in():
+    scene = Scene()
     assert scene.responsible() == [2]
     scene.net.crash(2)
     scene.net.run(2 * scene.net.settings.down_after)
-    assert scene.responsible() == deputies
+    assert scene.responsible() == [1]
 
 
 def test_further_messages_are_coalesced_until_the_interval_has_passed():

@@ -20,7 +20,7 @@ def send(scene, ttl, to=None):
 
 
 def test_an_expired_message_in_a_spool_wakes_nobody():
-    scene = Scene(failover=True)
+    scene = Scene()
     scene.bob.attach(2)
     send(scene, 20 * SECOND, "bob")
     scene.bob.attach(3)  # without acknowledging it

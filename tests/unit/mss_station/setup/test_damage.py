@@ -46,7 +46,7 @@ def make_inaccessible(home: Path) -> None:
     ("change", "at_start", "at_recovery"),
     [
         (make_inaccessible, StoreUnwritable, StoreUnwritable),
-        (lambda home: edit(home, "PRAGMA user_version = 10"), StoreVersion, StoreVersion),
+        (lambda home: edit(home, "PRAGMA user_version = 12"), StoreVersion, StoreVersion),
         (lambda home: edit(home, "PRAGMA application_id = 7"), StoreForeign, StoreForeign),
         (lambda home: shutil.copy(create(home.parent / "other") / STORE_NAME, home), StoreIdentity, Declined),
     ],

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.backlog import EVERYBODY, Duplicate, TrimBacklog
+from roamcast.middleware.model.backlog import EVERYBODY, Duplicate, PutBody, TrimBacklog
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.rows import Kind, Row, SpoolItem
-from roamcast.middleware.model.writes import DropRows, PutBody, PutDuplicate, PutHostState, PutItems, PutRow
+from roamcast.middleware.model.writes import DropRows, PutDuplicate, PutHostState, PutItems, PutRow
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import (
     STORE_NAME,

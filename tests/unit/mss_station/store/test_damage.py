@@ -37,7 +37,7 @@ from roamcast.mss_station.store.schema import DEFINITIONS, column_types, primary
 from tests.damage.flips import Flip, choose_flip
 from tests.damage.layout import Layout
 from tests.unit.mss_station.store.conftest import IDENTITY
-from tests.unit.mss_station.store.filling import archive
+from tests.unit.mss_station.store.filling import archive, rows
 from tests.unit.mss_station.store.older_stores import copy_store, query
 from tests.unit.mss_station.store.tampering import edit
 from tests.unit.mss_station.store.ticks import make_mail
@@ -202,6 +202,16 @@ def test_a_write_does_not_destroy_a_row_whose_key_has_changed(directory, write) 
         edit(directory, "UPDATE host_state SET number = 5")
         with pytest.raises(StoreDamaged):
             store.commit([write])
+
+
+def test_damage_is_not_reported_as_a_full_disk(directory, make_row) -> None:
+    """A damaged page number can make SQLite report a full disk, as the page limit does here."""
+    with Store.open(directory, IDENTITY) as store:
+        store.commit([PutHostState(HostState(4, ()))])
+        edit(directory, "UPDATE host_state SET number = 5")
+        store._connection.execute("PRAGMA max_page_count = 1")
+        with pytest.raises(StoreDamaged):
+            store.commit(rows(make_row, 1, 60, 3000))
 
 
 @pytest.mark.full

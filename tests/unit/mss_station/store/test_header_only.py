@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.errors import InvariantError
+from roamcast.middleware.model.backlog import PutBody
 from roamcast.middleware.model.rows import Row, SpoolItem
-from roamcast.middleware.model.writes import DropRows, DurableState, PlaceRow, PutBody, PutItems, PutRow, Write
+from roamcast.middleware.model.writes import DropRows, DurableState, PlaceRow, PutItems, PutRow, Write
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.runtime.item_budget import ROW_BYTES, ItemBudget
 from roamcast.mss_station.store import StationIdentity, Store

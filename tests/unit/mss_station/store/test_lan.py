@@ -98,6 +98,16 @@ def test_a_start_detects_a_change_in_the_newest_history_line(
         read_lan(directory)
 
 
+def test_a_line_that_is_out_of_order_does_not_hide_the_newest(directory: Path, identity: StationIdentity) -> None:
+    lines = [PutHistory(Entry("hosts/ada", Version(time, 0, "a", 1), b"", None, bytes(64)), 1) for time in (2, 3, 4)]
+    with Store.open(directory, identity, durability="process") as store:
+        store.commit(lines)
+    path = directory / STORE_NAME
+    path.write_bytes(path.read_bytes().replace(b"hosts/ada\x03", b"hosts/ade\x03"))
+    with pytest.raises(StoreDamaged, match="lan_history"):
+        read_lan(directory)
+
+
 def test_a_start_accepts_text_that_the_checksum_escapes(directory: Path, identity: StationIdentity) -> None:
     text = 'a"\\\n\x7f\u00f6\U0001f4e1'
     entry = Entry(text, DALE._replace(node=text), b"", HILL._replace(node=text), b"", frozenset({text}))
@@ -155,7 +165,7 @@ def test_a_read_changes_nothing_and_refuses_an_unusable_store(directory: Path, i
     before = path.read_bytes()
     read_lan(directory)
     assert path.read_bytes() == before
-    edit(directory, "PRAGMA user_version = 10")
+    edit(directory, "PRAGMA user_version = 12")
     with pytest.raises(StoreVersion, match="format 10"):
         read_lan(directory)
     path.write_bytes(b"garbage" * 2000)

@@ -24,11 +24,11 @@ from roamcast.middleware.model.writes import (
     Stream,
 )
 from roamcast.mss_station.errors import StoreDamaged
-from roamcast.mss_station.store import STORE_NAME, Store, read_lan, read_tail, verify_store
+from roamcast.mss_station.store import STORE_NAME, Store, needs_migration, read_lan, read_tail, verify_store
 from roamcast.mss_station.store.migration import migrate
 from roamcast.mss_station.store.older_checksums import json_checksum
 from roamcast.mss_station.store.opening import connect
-from tests.compat.releases import V0_4, V0_5
+from tests.compat.releases import V0_4, V0_5, V0_6
 from tests.unit.mss_station.store.conftest import content
 from tests.unit.mss_station.store.filling import archive
 from tests.unit.mss_station.store.older_stores import copy_store, dump, older_store, owner, query
@@ -64,6 +64,22 @@ def schema(directory: Path) -> dict[str, Any]:
     """Return the columns of each table and index."""
     objects = query(directory, "SELECT type, name FROM sqlite_master")
     return {name: query(directory, f"PRAGMA {kind}_info({name})") for kind, name in objects}
+
+
+def test_format_9_changes_only_its_number_and_keeps_its_checks(tmp_path: Path) -> None:
+    old = V0_6.unpack("group", tmp_path) / "north"
+    verify_store(old)
+    flipped = copy_store(old, tmp_path / "flipped")
+    version, before = dump(old)
+    assert version == 9 and needs_migration(old)
+    migrated(old)
+    verify_store(old)
+    version, after = dump(old)
+    assert version == 10 and not needs_migration(old)
+    assert [line.split()[2] for line in set(after) - set(before)] == ['"self"']
+    query(flipped, "PRAGMA user_version = 11")
+    with pytest.raises(StoreDamaged, match="the number of its format is corrupt"):
+        verify_store(flipped)
 
 
 @pytest.mark.parametrize(("version", "station"), [(1, "north"), (2, "north"), (3, "north"), (4, "north"), (4, "south")])
@@ -276,7 +292,14 @@ def test_a_finished_handoff_is_deleted_with_its_spool(north: Path) -> None:
 def test_the_view_loses_its_retention_holds(north: Path) -> None:
     view = [[1, 2, 3], [[2, 1, [0, 9]], [3, 0, [4]]], [[2, 1, 9, [0, 5]]], [3], [2], True, 0, 4, False]
     query(north, "REPLACE INTO group_view VALUES (?,?,?)", *with_checksum(1, json.dumps(view)))
-    assert migrated(north).view == View((1, 2, 3), {2: 1, 3: 0}, {2: Ending(1, 9, (0, 5))}, frozenset([3]), retiring=4)
+    final, everyone = {2: Ending(1, 9, (0, 5))}, frozenset([1, 2, 3])
+    assert migrated(north).view == View((1, 2, 3), {2: 1, 3: 0}, final, frozenset([3]), retiring=4, uncopied=everyone)
+
+
+def test_a_station_that_was_handing_over_does_not_serve(north: Path) -> None:
+    view = [[1, 2], [], [], [], [], True, 0, 2, True]
+    query(north, "REPLACE INTO group_view VALUES (?,?,?)", *with_checksum(1, json.dumps(view)))
+    assert migrated(north).view == View((1, 2), serving=False, retiring=2, handing_over=True, uncopied={1, 2})
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,7 @@ def test_another_programs_database(directory: Path, identity: StationIdentity) -
     assert "another program" in refused(directory, identity, StoreForeign)
 
 
-@pytest.mark.parametrize("version", [0, 10, -1])
+@pytest.mark.parametrize("version", [0, 12, -1])
 def test_unknown_version(directory: Path, identity: StationIdentity, version: int) -> None:
     edit(directory, f"PRAGMA user_version = {version}")
     text = refused(directory, identity, StoreVersion)
@@ -115,12 +115,12 @@ def test_newer_version_only_in_the_log_of_a_killed_process(directory: Path, iden
     crashed = directory / "crashed"
     crashed.mkdir()
     newer = sqlite3.connect(directory / STORE_NAME, isolation_level=None)
-    newer.execute("PRAGMA user_version = 10")
+    newer.execute("PRAGMA user_version = 12")
     for name in (STORE_NAME, STORE_NAME + "-wal"):
         shutil.copy(directory / name, crashed / name)
     newer.close()
     assert set(contents(crashed)) == {STORE_NAME, STORE_NAME + "-wal"}
-    assert "format 10" in refused(crashed, identity, StoreVersion)
+    assert "format 12" in refused(crashed, identity, StoreVersion)
 
 
 @pytest.mark.parametrize("change", [{"station_id": "south"}, {"slot": 2}, {"generation": 5}])

@@ -8,7 +8,15 @@ import types
 import typing
 from typing import Any
 
-from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, Duplicate, PutBacklog, TrimBacklog
+from roamcast.middleware.model.backlog import (
+    EVERYBODY,
+    NOBODY,
+    BacklogEntry,
+    Duplicate,
+    PutBacklog,
+    PutBody,
+    TrimBacklog,
+)
 from roamcast.middleware.model.config_records import (
     DropEntry,
     DropHistory,
@@ -38,7 +46,6 @@ from roamcast.middleware.model.writes import (
     HostEntry,
     LastValue,
     PlaceRow,
-    PutBody,
     PutClock,
     PutClockLag,
     PutDuplicate,
@@ -94,6 +101,8 @@ def any_value(rng: random.Random, hint: Any) -> Any:
         return any_value(rng, rng.choice(arguments)) if rng.random() < 0.7 else None
     if hint is types.NoneType:
         return None
+    if typing.get_origin(hint) is frozenset:
+        return frozenset(any_value(rng, tuple[arguments[0], ...]))
     assert typing.get_origin(hint) is tuple, f"no values for {hint}"
     if arguments[-1] is Ellipsis:
         return tuple(any_value(rng, arguments[0]) for _ in range(rng.randrange(5)))

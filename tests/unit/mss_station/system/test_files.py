@@ -163,7 +163,6 @@ def test_optional_keys_of_station_toml(tmp_path: Path) -> None:
         0,
         routes,
         upload,
-        7_003,
         "tcp://[::1]:9464",
         WakeupWebhook("https://backend.test/wake?t=1", 120_000_000),
     )
@@ -186,7 +185,6 @@ def test_optional_keys_of_station_toml(tmp_path: Path) -> None:
         ("slot = 3", 'slot = 3\ndurability = "none"', "durability must be 'power' or 'process'"),
         ("slot = 3", "slot = 3\nhttp = true", "http must be ADDRESS:PORT with a port from 1 to 65535, such as"),
         ("slot = 3", "slot = 3\nlog = 1", "log must be a table"),
-        ("slot = 3", "slot = 3\npublish-port = 0", "publish-port must be an integer from 1 to 65535"),
         ("slot = 3", 'slot = 3\nlog = { upload = "here" }', "log: upload must be the absolute path of a folder, or a"),
         ("slot = 3", 'slot = 3\nlog = { upload-every = "1h" }', "log: upload must be"),
         ("slot = 3", 'slot = 3\nlog = { upload = "/x", upload-every = 15 }', "upload-every must be a duration"),

@@ -222,10 +222,11 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
 
     /**
      * Declines the WELCOME of a station below host link 1.7. To the group that looks like a lost WELCOME, so it keeps
-     * the host's messages. Stations are upgraded one by one, and the list may name one that already is.
+     * the host's messages.
      */
     fun outdated(stations: List<Station>) {
-        val reason = "station ${current?.station?.id} is too old for this agent; upgrade it to Roamcast 0.3.0 or newer"
+        val reason = "station ${current?.station?.id} is too old for this agent; " +
+            "upgrade the group's stations to Roamcast 0.6.0 or newer"
         versionProblem = reason
         roaming.update(stations)
         failed(reason)

@@ -3,7 +3,7 @@ package roamcast.core
 /**
  * The end of what waits for the host at one moment of a session, although new messages keep arriving.
  *
- * The answer to a later PING names a position that covers it. If it names none, two idle PONGs stand for that.
+ * The answer to a later PING names a position that covers it.
  */
 internal class BacklogMark(private val host: Host, val session: Session) {
     private val pongsNeeded = session.pongs.count + if (host.liveness.awaitsPong) 2 else 1
@@ -22,7 +22,7 @@ internal class BacklogMark(private val host: Host, val session: Session) {
 
     private fun isCoveredBy(position: Long): Boolean {
         if (!isAnswered) return false
-        val lowest = listOfNotNull(end, session.pongs.end).minOrNull() ?: return session.pongs.idle >= 2
+        val lowest = listOfNotNull(end, session.pongs.end).minOrNull() ?: return false
         end = lowest
         return position >= lowest
     }

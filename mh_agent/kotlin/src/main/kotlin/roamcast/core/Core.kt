@@ -289,7 +289,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         when {
             major != VERSION.major -> finish(EndReason.VERSION, "the station speaks version $major.$minor")
 
-            // The version in WELCOME stops at 1.3, so only this field shows that the station has accepted 1.7.
+            // A station of 0.6.0 names a lower version in WELCOME, so only this field shows that it has accepted 1.7.
             !frame.lifetimes -> attachment.outdated(frame.stations)
 
             hasJoined && !context.settings.mayTakeOver && !isRenewed ->

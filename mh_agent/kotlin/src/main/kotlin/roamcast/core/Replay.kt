@@ -5,7 +5,8 @@ import roamcast.wire.MessageId
 private const val LATE_MAX = 4096
 
 /**
- * Recognises the entries that a session without a resume token replays.
+ * Recognises the entries that a session without a resume token replays. Stored hosts that have no token return through
+ * this path, and use it until their token is valid.
  *
  * An entry that is acknowledged while its position in the next session is unknown is a late acknowledgement, and is
  * saved by its id until the cursor covers it. Entries that were delivered and not acknowledged are kept in memory.

@@ -167,7 +167,7 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
     private fun receiveLive(frame: LiveMsg): String? {
         if (frame.last != inbox.cursor.received) return LOST
         uplink.timestamps?.follow(frame.clock)
-        if (inbox.putLive(frame) > LIVE_BACKLOG && options != null && !livePause.isPending) {
+        if (inbox.putLive(frame) > LIVE_BACKLOG && !livePause.isPending) {
             context.send(LiveFlow(paused = true))
             livePause.start(liveness.awaitsPong)
             probe()

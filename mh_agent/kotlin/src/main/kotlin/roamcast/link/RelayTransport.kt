@@ -10,7 +10,7 @@ import java.util.Base64
 import java.util.concurrent.TimeUnit
 
 /** The version in pom.xml. Android's packaging drops the JAR's manifest, so it cannot be read from there. */
-internal const val VERSION = "0.6.0"
+internal const val VERSION = "0.7.0"
 internal const val EXTENSIONS = "Sec-WebSocket-Extensions"
 private const val SUBPROTOCOL = "roamcast.1"
 private val DEFAULT_CLIENT by lazy { OkHttpClient() }

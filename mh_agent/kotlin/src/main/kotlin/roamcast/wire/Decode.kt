@@ -22,7 +22,6 @@ internal fun decodeDown(encoded: ByteArray): DownFrame? = with(Elements(Cbor.dec
         18L -> Left
         20L -> Move(stations())
         22L -> Ask(epoch = natural())
-        23L -> Fates(epoch = natural(), absent = list { natural() })
         25L -> Unsubscribed(epoch = natural(), ended(), past = optionalVector())
         28L -> liveMsg()
         29L -> LiveRefused(code = text(), text = text(), tag = natural())
@@ -53,6 +52,7 @@ private fun Elements.welcome() = Welcome(
     absentFrom = optionalNatural(),
     lifetimes = optionalFlag(),
     liveDelta = optionalNatural(),
+    isAlone = optionalFlag(),
 )
 
 private fun Elements.pong() = Pong(

@@ -191,6 +191,7 @@ internal data class Welcome(
     val absentFrom: Long = 0,
     val lifetimes: Boolean = false,
     val liveDelta: Long = 0,
+    val isAlone: Boolean = false,
 ) : DownFrame
 
 /** [entries] pairs each item with its position. All positions, and the numbers in [skipped], are absolute. */
@@ -265,8 +266,6 @@ internal data object Left : DownFrame
 internal data object Progress : DownFrame
 
 internal data class Move(val stations: List<Station>) : DownFrame
-
-internal data class Fates(val epoch: Long, val absent: List<Long>) : DownFrame
 
 internal data class Unsubscribed(
     val epoch: Long,

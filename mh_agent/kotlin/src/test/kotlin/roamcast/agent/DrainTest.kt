@@ -168,8 +168,7 @@ class DrainTest {
 
     @Test
     fun `a drain waits for an event that the loop has had since an earlier session`() = agentTest {
-        station.grantsTokens = true
-        station.mail("makes the token valid", "slow")
+        station.mail("slow")
         val agent = attached()
         val slowSave = Job()
         begin { agent.receive { if (it.bodyText == "slow") slowSave.join() } }

@@ -41,7 +41,7 @@ internal class ScriptedStation(private val nanos: () -> Long) {
 
     /** With a resume token, a session starts after the last message that was delivered, even if unacknowledged. */
     @Volatile
-    var grantsTokens = false
+    var grantsTokens = true
 
     /** Replaces the next WELCOME. */
     @Volatile
@@ -113,13 +113,13 @@ internal class ScriptedStation(private val nanos: () -> Long) {
     }
 
     private fun welcome(connection: Connection, hello: Hello) {
-        val at = hello.token?.given?.last() ?: hello.cursor
+        val at = hello.token?.given?.last() ?: maxOf(0, hello.cursor)
         val welcome = Welcome(
             version = VERSION,
             epoch = hello.epoch,
             lastNumber = stored.size.toLong(),
             gap = false,
-            at = at,
+            at = if (grantsTokens) -1 else at,
             messageBytesMax = BODY_BYTES_MAX,
             windowEntries = 1024,
             stations = AgentRig.ADA.stations,
@@ -131,8 +131,9 @@ internal class ScriptedStation(private val nanos: () -> Long) {
             grant = if (grantsTokens) Grant(listOf(0, at), listOf(0, end), now) else null,
         )
         session = connection
-        connection.send(LinkOptions(1L shl 20, properties = true))
+        connection.send(LinkOptions(1L shl 20, runs = true, properties = true))
         connection.send(welcome)
+        if (grantsTokens) connection.send(Msg(-1, at, emptyList()))
         sendStream(at)
     }
 

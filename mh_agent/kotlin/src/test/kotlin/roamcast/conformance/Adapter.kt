@@ -25,8 +25,7 @@ import java.io.File
 import java.util.Base64
 import kotlin.time.Duration.Companion.seconds
 
-private const val FEATURES = "drain failover fragments headers hold idempotency keys live lock ping-idle presence " +
-    "receipts suspend topics ttl wildcards"
+private const val FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts suspend topics"
 
 /** The arguments are `[direct|relay] STATE`. */
 fun main(arguments: Array<String>) = runBlocking {

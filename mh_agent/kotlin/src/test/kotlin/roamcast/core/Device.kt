@@ -11,7 +11,7 @@ import roamcast.wire.Msg
 import roamcast.wire.Station
 import roamcast.wire.Uack
 import roamcast.wire.UpFrame
-import roamcast.wire.Version
+import roamcast.wire.VERSION
 import roamcast.wire.Welcome
 
 internal val STATIONS = listOf("north", "south", "east").mapIndexed { slot, id -> Station(id, slot, "tcp://$id:1", id) }
@@ -79,7 +79,7 @@ internal class Device(var settings: Settings = Settings(60 * SECOND), private va
     }
 
     fun welcomeFor(hello: Hello) = Welcome(
-        version = Version(1, 3),
+        version = VERSION,
         epoch = hello.epoch,
         lastNumber = hello.firstUnacked - 1,
         gap = false,

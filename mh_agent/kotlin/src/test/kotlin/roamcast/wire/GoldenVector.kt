@@ -24,7 +24,7 @@ internal class GoldenVector(val name: String) {
     companion object {
         /** Runs, the kinds 96 and 97, are optional, and this agent sends none. */
         val UP_KINDS = (1..6) + listOf(21, 24, 26, 27, 90, 91, 98)
-        val DOWN_KINDS = (8..18) + listOf(20, 22, 23, 25, 28, 29, 92, 93, 94, 95, 99)
+        val DOWN_KINDS = (8..18) + listOf(20, 22, 25, 28, 29, 92, 93, 94, 95, 99)
         private val FILES = VECTORS.walk().filter { it.extension == "hex" }.sorted().toList()
         val ALL = FILES.map { GoldenVector(it.nameWithoutExtension) }
         val UP = ALL.filter { it.kind in UP_KINDS }

@@ -1,1 +1,0 @@
-"""The current code beside earlier releases, in the same run."""

@@ -1,0 +1,111 @@
+"""A schema of any release becomes equal to a new one. Until then, bridges and workers name the step that is missing."""
+
+from __future__ import annotations
+
+import tarfile
+from contextlib import ExitStack
+from pathlib import Path
+from types import SimpleNamespace
+
+import psycopg
+import pytest
+
+from examples.support.postgres import PASSWORD
+from roamcast.mss_station.backend.bridge import bulk_index, schema, send
+from roamcast.mss_station.backend.bridge.database import Database, Unusable
+from tests.integration.bridge.tables import Tables
+from tests.support.tools import run_tool
+from tests.support.waiting import until
+
+RECORDED = Path(__file__).parents[2] / "compat" / "recorded"
+REVISIONS = {"0.3.0": 1, "0.4.0": 2, "0.5.0": 3, "0.6.0": 4}
+REMEDY = "run `mss-station bridge --migrate` as the owner of its tables"
+HOST = SimpleNamespace(group="g", name="h")
+
+
+def load(url, release):
+    """Load the tables and functions that a release has made, without its messages."""
+    with tarfile.open(RECORDED / release / "bridge.tar.xz") as archive, psycopg.connect(url) as db:
+        db.execute(archive.extractfile("database.sql").read())
+        db.execute("TRUNCATE roamcast.inbox, roamcast.heads, roamcast.outbox")
+        db.execute("UPDATE roamcast.bridge SET group_name = 'g', host = 'h'")
+
+
+def revision(url):
+    with Database(url).connect("test") as connection:
+        return schema.stored_revision(connection, Database(url), HOST)
+
+
+def migrate(url):
+    with Database(url).connect("test") as connection:
+        assert list(schema.migrate(connection, Database(url), HOST)) == [], "the migration had to wait"
+
+
+def definitions(url):
+    assert bulk_index.build(Database(url))
+    code, text = run_tool("pg_dump", "--schema-only", url)
+    assert code == 0 and "FUNCTION roamcast.claim(" in text, text
+    return [line for line in text.splitlines() if not line.startswith("\\")]
+
+
+def add_guest(postgres, url):
+    """Return the URL of a role that may use the tables, but does not own them."""
+    name = url.rpartition("/")[2]
+    postgres.administer(f"CREATE ROLE {name}_guest LOGIN PASSWORD '{PASSWORD}'")
+    with psycopg.connect(url) as db:
+        db.execute(f"GRANT USAGE ON SCHEMA roamcast TO {name}_guest")
+        db.execute(f"GRANT ALL ON ALL TABLES IN SCHEMA roamcast TO {name}_guest")
+        db.execute("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
+    return postgres.url(name, f"{name}_guest")
+
+
+@pytest.mark.parametrize("release", REVISIONS)
+def test_a_migrated_schema_equals_a_new_one(database, postgres, release):
+    load(database, release)
+    assert revision(database) == REVISIONS[release]
+    for url in (database, new := postgres.create_database()):
+        migrate(url)
+    assert definitions(database) == definitions(new)
+
+
+@pytest.mark.parametrize("release", ["0.3.0", "0.5.0"])
+def test_an_older_schema_is_refused_until_its_owner_migrates_it(database, postgres, caplog, release):
+    load(database, release)
+    guest = add_guest(postgres, database)
+    with pytest.raises(Unusable, match=f"has revision {REVISIONS[release]}.*{REMEDY}"):
+        migrate(guest)
+    assert "not_migrated: " in caplog.text
+    with ExitStack() as cleanup:
+        tables = Tables(database, cleanup, create=lambda db: None)
+        tables.url = guest
+        tables.add("a1 a2")
+        for is_fair in (False, True):
+            tables.start_worker(lambda db, row: send(db, row.text, to="ada"), fair=is_fair)
+        until(lambda: caplog.text.count(f"older than revision 4; {REMEDY}") == 2, "both workers name the step")
+        assert tables.sent() == ""
+        migrate(database)
+        tables.wait_finished()
+        assert tables.sent() == "a1 a2"
+    migrate(guest)
+
+
+def test_a_migration_from_revision_2_waits_for_no_transaction(database):
+    load(database, "0.4.0")
+    with ExitStack() as cleanup:
+        tables = Tables(database, cleanup, create=lambda db: None)
+        tables.add("a1")
+        holder = tables.connect()
+        holder.execute("SELECT roamcast.send('ada', 'a1') FROM roamcast.claim()")
+        migrate(database)
+        holder.commit()
+        assert (revision(database), tables.sent()) == (4, "a1")
+
+
+def test_a_migration_keeps_what_an_operator_has_revoked(database):
+    load(database, "0.4.0")
+    with psycopg.connect(database, autocommit=True) as db:
+        db.execute("REVOKE EXECUTE ON FUNCTION roamcast.acquit, roamcast.erase FROM PUBLIC")
+        migrate(database)
+        for function in ("acquit(bigint)", "erase(text, text[])"):
+            query = "SELECT has_function_privilege('public', %s, 'EXECUTE')"
+            assert db.execute(query, [f"roamcast.{function}"]).fetchone() == (False,)
