@@ -77,7 +77,7 @@ from roamcast.mss_station.store import STORE_NAME, Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control_server import ControlServer
-from roamcast.mss_station.system.datadir import DirectoryLock, PeersSeen, network_filesystem
+from roamcast.mss_station.system.datadir import PeersSeen, lock_for_station, network_filesystem
 from roamcast.mss_station.system.failpoints import KillPoint
 from roamcast.mss_station.system.files import HTTP_WANTED, http_endpoint
 from roamcast.mss_station.system.loop import EventLoop
@@ -127,7 +127,8 @@ class Station:
     """A station that runs in one thread of your program. `mss-station run` is this class plus signal handlers.
 
     The constructor locks the station directory, `run` serves hosts and peers, and `close` releases the lock. Other
-    threads can exchange station mail through `send` and `receive`.
+    threads can exchange station mail through `send` and `receive`. If a command is working on the directory, the
+    constructor waits for it for up to ten minutes. It waits 2 s for another station, which may be stopping.
 
     Example:
         ```python
@@ -155,7 +156,7 @@ class Station:
     Raises:
         UsageError: `http` is not an address.
         KeyFileError: A file in the directory is missing or invalid.
-        StoreError: Another process is using the directory.
+        StoreError: Another process is still using the directory after that wait.
         LocalProtocolError: gevent or eventlet has replaced the threads of this process.
     """
 
@@ -187,7 +188,7 @@ class Station:
         self._mailbox = Mailbox()
         self._stopping = False
         self._engine: Engine | None = None
-        self._lock = DirectoryLock(self._path)
+        self._lock = lock_for_station(self._path)
         try:
             recover(self._path)
             self._local = LocalConfig(self._path)

@@ -7,8 +7,8 @@ import itertools
 import logging
 import os
 import signal
+import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from queue import SimpleQueue
@@ -22,7 +22,6 @@ from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.errors import DirectoryInUse, RetirementDone, StoreNotCommitted, UsageError
 from roamcast.mss_station.monitoring.systemd import Notifier
 from roamcast.mss_station.station import Station
-from roamcast.mss_station.system.datadir import starting
 from roamcast.mss_station.system.failpoints import VARIABLE
 from roamcast.mss_station.system.files import HTTP_WANTED, LOG_FORMATS, http_endpoint, read_log_format
 from roamcast.mss_station.system.memory import paced_collections, returning_free_memory
@@ -36,10 +35,7 @@ LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 TRY_AGAIN: Final = 75
 """The exit code that `--service` gives to a failure that a restart may cure: EX_TEMPFAIL of sysexits.h."""
 
-LOCK_WAIT_S: Final = 2.0
-"""Time to wait for the directory's lock: long enough for a command that works on the stopped station to finish."""
-
-LOCK_POLL_S: Final = 0.05
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
 _log = logging.getLogger("roamcast.station")
 
@@ -55,6 +51,8 @@ def add_parsers(commands: Commands) -> None:
         "complete, and with code 3 if it cannot start or continue. In a group of several stations, the signal first "
         "sends the hosts to the others and waits up to 2 s for a peer to store this station's messages; a second "
         "signal ends that wait. SIGHUP is logged as sighup_ignored and has no other effect.\n\n"
+        "If a command is working on the directory, the station waits for it for up to ten minutes. If another station "
+        "is running there, it exits after 2 s.\n\n"
         "Under systemd the station reports its start, its health and its progress for the watchdog.",
         example="/var/lib/s1 --http 127.0.0.1:9464",
         directory="Directory of the station, created by `init` or `join`.",
@@ -141,7 +139,7 @@ def _serve(options: argparse.Namespace, notifier: Notifier, on_open: Callable[[S
             notifier.stopping()
             station.stop(flush=next(signals) == 0)
 
-        for number in (signal.SIGTERM, signal.SIGINT):
+        for number in STOP_SIGNALS:
             signal.signal(number, stop)
         if on_open is not None:
             on_open(station)
@@ -186,22 +184,19 @@ def needs_traceback(error: Error) -> bool:
 
 
 def _open(options: argparse.Namespace, notifier: Notifier) -> Station:
-    """Open the station as soon as its directory is unlocked. Raises DirectoryInUse after LOCK_WAIT_S."""
-    deadline = time.monotonic() + LOCK_WAIT_S
-    with starting(options.dir):
-        while True:
-            try:
-                return Station(
-                    options.dir,
-                    alone=options.alone,
-                    kill_point=os.environ.get(VARIABLE, ""),
-                    log_level=options.log_level is None,
-                    http=options.http,
-                    on_health=notifier.report if notifier.is_wanted else None,
-                )
-            except ValueError as error:
-                raise UsageError(str(error)) from error
-            except DirectoryInUse:
-                if time.monotonic() >= deadline:
-                    raise
-            time.sleep(LOCK_POLL_S)
+    """Open the station. That may wait for a command, so SIGTERM and SIGINT meanwhile end the process with code 0."""
+    before = {number: signal.signal(number, lambda *_: sys.exit(ExitCode.OK)) for number in STOP_SIGNALS}
+    try:
+        return Station(
+            options.dir,
+            alone=options.alone,
+            kill_point=os.environ.get(VARIABLE, ""),
+            log_level=options.log_level is None,
+            http=options.http,
+            on_health=notifier.report if notifier.is_wanted else None,
+        )
+    except ValueError as error:
+        raise UsageError(str(error)) from error
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

@@ -14,7 +14,8 @@ import logging
 import os
 import shutil
 import struct
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
@@ -130,6 +131,14 @@ def has_room(directory: Path) -> bool:
 
 
 LOCK_NAME: Final = "lock"
+COMMAND_MARK: Final = "command"
+"""The word after the process id in the lock file, unless the holder is a station."""
+COMMAND_WAIT_S: Final = 600.0
+"""The time for which a station waits for commands to release its directory. Only a stuck one should exceed it."""
+LOCK_WAIT_S: Final = 2.0
+"""The time for which it waits for any other holder: a station that may be stopping, or a process that has taken the
+lock and has yet to write the file."""
+LOCK_POLL_S: Final = 0.05
 NETWORK_FILESYSTEMS: Final = (
     "9p",
     "afs",
@@ -151,8 +160,8 @@ class DirectoryLock:
     is never removed, because two processes could then lock two different files.
     """
 
-    def __init__(self, directory: Path) -> None:
-        """Acquire the lock without waiting.
+    def __init__(self, directory: Path, *, is_station: bool = False) -> None:
+        """Acquire the lock without waiting. A station uses `lock_for_station` instead.
 
         Raises:
             DirectoryInUse: Another process holds the lock. The message names its process id.
@@ -171,21 +180,22 @@ class DirectoryLock:
             os.close(self._file)
             raise StoreUnwritable(f"{path}: cannot be locked ({error.strerror}); use a local file system") from error
         if not locked:
-            holder = os.pread(self._file, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(self._file)
+            holder, _ = _read_holder(directory)
             raise DirectoryInUse(f"{directory} is in use by process {holder}; stop that process first")
         self._own_lock: OwnLock | None = None
-        self._write_holder()
+        self._write_holder(is_station)
 
     def keep_from_children(self) -> None:
         """Tie the lock to this process. Until then a forked child shares it, so that the child can run the station."""
         if self._file >= 0 and self._own_lock is None:
             self._own_lock = OwnLock(self._file)
 
-    def _write_holder(self) -> None:
-        # Overwriting a fixed width needs no new block on a full disk. The id is only used in an error message.
+    def _write_holder(self, is_station: bool) -> None:
+        # Overwriting a fixed width needs no new block on a full disk. The text only decides how long others wait.
+        holder = f"{os.getpid()} {'' if is_station else COMMAND_MARK}"
         try:
-            os.pwrite(self._file, f"{os.getpid():<20}\n".encode("ascii"), 0)
+            os.pwrite(self._file, f"{holder:<20}\n".encode("ascii"), 0)
         except OSError:
             return
 
@@ -206,16 +216,64 @@ class DirectoryLock:
         self.release()
 
 
+def _read_holder(directory: Path) -> tuple[str, bool]:
+    """Return the id of the last process that has written the lock file, and whether that is a command."""
+    words: list[str] = []
+    with suppress(OSError), (directory / LOCK_NAME).open("rb") as file:
+        words = file.read(32).decode("ascii", "replace").split()
+    return words[0] if words else "unknown", words[1:] == [COMMAND_MARK]
+
+
+def lock_for_station(directory: Path) -> DirectoryLock:
+    """Lock `directory` for its station, as soon as the command that may be working on it has finished.
+
+    Raises:
+        DirectoryInUse: Another station has held the lock for `LOCK_WAIT_S`, or commands have for `COMMAND_WAIT_S`.
+        StoreUnwritable: The lock file cannot be created or locked.
+    """
+    began = command_seen_at = time.monotonic()
+    reported = None
+    with starting(directory) as repeat_signal:
+        while True:
+            try:
+                return DirectoryLock(directory, is_station=True)
+            except DirectoryInUse as error:
+                now, (holder, is_command) = time.monotonic(), _read_holder(directory)
+                if is_command and now >= began + COMMAND_WAIT_S:
+                    raise DirectoryInUse(
+                        f"{directory} is in use by process {holder}, a command for which this station has waited "
+                        f"{COMMAND_WAIT_S:.0f} s; let it finish or stop it, and start the station again"
+                    ) from error
+                if not is_command and now >= command_seen_at + LOCK_WAIT_S:
+                    raise
+            if is_command:
+                command_seen_at = now
+                if holder != reported and now >= began + LOCK_WAIT_S:
+                    reported = holder
+                    _log.warning("awaiting_command: the station starts once process %s releases %s", holder, directory)
+            time.sleep(LOCK_POLL_S)
+            repeat_signal()
+
+
 @contextmanager
-def starting(directory: Path) -> Iterator[None]:
+def starting(directory: Path) -> Iterator[Callable[[], None]]:
     """Keep further commands from locking `directory` while a station waits for its lock.
 
-    The signal is a lock on station.toml. Without it, a series of commands could keep the station out.
+    The signal is a lock on station.toml. Without it, a series of commands could keep the station out. It fails while a
+    command is looking for it, so this yields a function that tries again.
     """
     with ExitStack() as stack:
+        file = None
         with suppress(OSError):  # the start reports a file that cannot be read
-            fcntl.flock(stack.enter_context((directory / STATION_FILE).open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
-        yield
+            file = stack.enter_context((directory / STATION_FILE).open("rb"))
+
+        def signal() -> None:
+            if file is not None:
+                with suppress(OSError):
+                    fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+        signal()
+        yield signal
 
 
 def check_not_starting(directory: Path) -> None:

@@ -19,7 +19,7 @@ from examples.demo import worker
 from roamcast.mh_agent import cli as agent_cli
 from roamcast.mss_station import cli as station_cli
 from roamcast.mss_station.cli import commands as station_commands
-from roamcast.mss_station.cli import run as station_run
+from roamcast.mss_station.system import datadir
 from roamcast.mss_station.testing.fork_server import Forked, ForkServer
 from roamcast.mss_station.testing.local_station import Launch
 
@@ -93,9 +93,9 @@ def run_forked(
 
 
 def wait_for_directory_indefinitely() -> None:
-    """Make ``mss-station run`` wait for a locked directory for longer than any test, in place of a few seconds."""
-    assert station_run.LOCK_WAIT_S >= 2
-    station_run.LOCK_WAIT_S = 600
+    """Make ``mss-station run`` wait for another station for longer than any test, in place of a few seconds."""
+    assert datadir.LOCK_WAIT_S >= 2
+    datadir.LOCK_WAIT_S = 600
 
 
 def wait_for_refusal_indefinitely() -> None:

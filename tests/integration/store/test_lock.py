@@ -49,8 +49,8 @@ def test_the_lock_file_of_a_killed_process_blocks_nothing(tmp_path: Path) -> Non
     assert first.stdout and first.stdout.readline() == "locked\n"
     first.kill()
     first.communicate(timeout=30)
-    assert (tmp_path / LOCK_NAME).read_text().strip() == str(first.pid)
+    assert (tmp_path / LOCK_NAME).read_text().split() == [str(first.pid), "command"]
     with DirectoryLock(tmp_path):
-        assert (tmp_path / LOCK_NAME).read_text().strip() == str(os.getpid())
+        assert (tmp_path / LOCK_NAME).read_text().split() == [str(os.getpid()), "command"]
         with pytest.raises(DirectoryInUse, match=str(os.getpid())):
             DirectoryLock(tmp_path)
