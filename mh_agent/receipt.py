@@ -37,9 +37,10 @@ class Receipt:
             - `refused`: the station does not allow it, or the host's membership ended before it was sent; see `reason`.
             - `expired`: its `ttl` ended before it could be sent, so nobody receives it. A message that expires later
               is `stored`.
-            - `lost`: the only station that had it is lost or was restored. Some recipients may have it already.
-            - `unknown`: it was in transit when the station or this host's state was lost. It may have arrived.
-              `Agent.receipt` also reports this for a message of which the state has no record.
+            - `lost`: the only station that had it is lost or was restored, or its refusal expired with this host's
+              backlog. Some recipients may have it already.
+            - `unknown`: it was in transit when the station or this host's state or backlog was lost. It may have
+              arrived. `Agent.receipt` also reports this for a message of which the state has no record.
             - `sent`: a live message was passed to the link. This does not confirm delivery.
             - `dropped`: a live message was dropped here or by the station, possibly after reaching some hosts; or
               an agent without state was closed before it could send the message.

@@ -188,7 +188,7 @@ class Arrival:
         # At its next attempt, the host does not count as expired, but has not been told of the gap either. So the gap
         # is reported until the host's position covers the entry that announced the expiry.
         slot, n = state.gap_entry
-        return state.has_expired or n > max(entry(base, slot), entry(state.floor, slot))
+        return state.has_expired or (state.may_lack_gap and n > entry(base, slot))
 
     # ---- the session ----
 

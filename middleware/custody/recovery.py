@@ -10,8 +10,7 @@ ASK and SEEN serve the stored hosts that have never been granted a token, until 
 from __future__ import annotations
 
 from roamcast.middleware.custody.attempt import Attempt
-from roamcast.middleware.custody.sessions import ABSENT_MAX
-from roamcast.middleware.model.host_frames import Seen
+from roamcast.middleware.model.host_frames import ABSENT_MAX, Seen
 from roamcast.middleware.model.rows import Vector, entry, merged
 from roamcast.middleware.state.station import StationState
 

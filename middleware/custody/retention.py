@@ -31,6 +31,7 @@ from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
 from roamcast.middleware.model.rows import STATION_KINDS, Row, Vector
 from roamcast.middleware.model.writes import DropDuplicates, DropRows, Write
+from roamcast.middleware.state.refusals import note_deleted
 from roamcast.middleware.state.station import StationState
 
 IDLE_ROUNDS = 12
@@ -172,6 +173,7 @@ class Retention:
             return False
         floors = [(slot, n) for slot, n in enumerate(cut) if n > table.origins[slot].floor]
         writes: list[Write] = [*station.retained.dropping(evicted), *self._save_numbers(senders)]
+        writes += note_deleted(station, evicted)
         if archived:
             writes.append(station.queues.append(archived))
         # The copy to the backlog and the deletion are one write. A crash between a deletion and a later copy would lose
@@ -227,7 +229,7 @@ class Retention:
                 break
             deleted.append(message)
             cost += 2 * ENTRY_COST + (0 if message.is_header_only else message.size) // BYTES_PER_COST
-        self.station.persist(queues.trim(audience, deleted, head))
+        self.station.persist(queues.trim(audience, deleted, head), *note_deleted(self.station, deleted))
         return cost
 
     def _forget_duplicates(self) -> Iterator[int]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from heapq import nlargest
 
 from roamcast.middleware.custody.nameless import NamelessHosts
 from roamcast.middleware.custody.rollback import RollbackEvidence
@@ -22,9 +23,9 @@ from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.delivery_log import RESUMED, TOKEN
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import (
+    ABSENT_MAX,
     JOINED_AT,
     PROTOCOL_VERSION,
-    STORED_MAX,
     DownFrame,
     Grant,
     Hello,
@@ -34,7 +35,7 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, Stage
-from roamcast.middleware.model.rows import HostId, Kind, Vector
+from roamcast.middleware.model.rows import HostId, Kind, Vector, covers
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state.backpressure import Backpressure
@@ -42,13 +43,11 @@ from roamcast.middleware.state.contenders import after_session
 from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.refusals import skipped_refusals
 from roamcast.middleware.state.sent_entries import SentEntries
 from roamcast.middleware.state.session import HostSession, Pages
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, vector_pairs
-
-ABSENT_MAX = 7 * STORED_MAX
-"""The most sequence numbers that WELCOME lists as lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,6 +228,10 @@ class Sessions:
         incarnation, first_lost, last_lost = state.lost
         reports_loss = incarnation == record.host_id.incarnation and hello.last in station.view.final
         lost = range(first_lost, last_lost + 1) if reports_loss else range(0)
+        absent = {*lost[-ABSENT_MAX:]}
+        if record.gap and covers(base, station.vector()):
+            skipped = skipped_refusals(station, record.host_id) - absent
+            absent.update(nlargest(ABSENT_MAX - len(absent), skipped))
         passed = state.floor if record.spool else base
         is_passed_known = hello.token is None and (not record.spool or state.stage is Stage.COMPLETE)
         return Welcome(
@@ -241,7 +244,7 @@ class Sessions:
             window_entries=settings.window_entries,
             stations=station.stations,
             passed=vector_pairs(station, passed) if is_passed_known else (),
-            absent=tuple(lost[-ABSENT_MAX:]),
+            absent=tuple(sorted(absent)),
             ended=ended,
             reading=self.live.core.read(station.wall),
             grant=Grant(base or (0,), station.vector(), station.hlc) if record.tokens else None,

@@ -53,6 +53,7 @@ from roamcast.middleware.model.rows import (
     FAMILIES_FROM,
     MESSAGE_KINDS,
     PRESENCE,
+    REFUSAL_KINDS,
     SUBSCRIPTION_KINDS,
     TOPIC_KINDS,
     Kind,
@@ -85,7 +86,6 @@ FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
-_REFUSALS = (Kind.REFUSED, Kind.NOSUB)
 
 _Content = tuple[Kind, int, bytes]
 """(kind, addressee, body) of the log entry for a message."""
@@ -440,7 +440,7 @@ class Uplink:
         elif catch_up.is_incomplete and catch_up.is_provisional(kind, host, addressee):
             kind, addressee = (Kind.NOSUB, addressee) if kind is Kind.SUB else (Kind.REFUSED, host)
             body = PROVISIONAL_PERMISSION.encode()
-        if needs_check and kind in _REFUSALS and self._awaits_configuration(session, frame):
+        if needs_check and kind in REFUSAL_KINDS and self._awaits_configuration(session, frame):
             self.slowed.await_check(session, frame)
             return None
         return kind, addressee, body
@@ -484,7 +484,7 @@ class Uplink:
             timestamp=timestamp if kind in TOPIC_KINDS else 0,
             expires=expires if kind in MESSAGE_KINDS else 0,
         )
-        if kind in _REFUSALS:
+        if kind in REFUSAL_KINDS:
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(session.channel, Rejected(session.epoch, frame.number, *row.id, body.decode()))
 
@@ -503,7 +503,7 @@ class Uplink:
             return True
         if isinstance(frame, TopicData):
             kind, addressee, _ = self._on_topic(session, frame)
-            return kind in _REFUSALS or catch_up.is_provisional(kind, host, addressee)
+            return kind in REFUSAL_KINDS or catch_up.is_provisional(kind, host, addressee)
         senders = station.topics.senders
         if frame.to is None:
             return not senders.may_broadcast(host) or catch_up.is_provisional(Kind.BROADCAST, host, 0)

@@ -133,6 +133,8 @@ class _Part:
                 return False
             entry = station.hosts.get(version[1])
             state = registry.states.get(version[1])
+            if version[1] in station.topics.closed:
+                state = replace(registry.state(version[1]), was_closed=True)
             if entry is not None:
                 self.hosts.append(entry)
             if state is not None:

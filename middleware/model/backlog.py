@@ -18,6 +18,7 @@ from typing import Final, NamedTuple, Protocol
 from roamcast.middleware.model.rows import (
     FAMILIES_FROM,
     PRESENCE_KINDS,
+    REFUSAL_KINDS,
     SUBSCRIPTION_KINDS,
     TOPIC_KINDS,
     Kind,
@@ -121,7 +122,7 @@ class TrimBacklog:
 
 
 class Backlog(Protocol):
-    """Read access to the committed backlog. Every query must take logarithmic time plus the size of its result."""
+    """Read access to the committed backlog. A query must take logarithmic time plus the size of its result."""
 
     def ends(self) -> Iterable[tuple[BacklogEntry, BacklogEntry]]:
         """Return the first and the last entry of each audience that has entries."""
@@ -131,6 +132,9 @@ class Backlog(Protocol):
 
     def messages(self, audience: int, after: int, limit: int) -> Sequence[BacklogMessage]:
         """Return the same entries as `of_audience`, in the form for a host's stream."""
+
+    def refusals(self, audience: int, limit: int) -> Sequence[BacklogMessage]:
+        """Return the last `limit` refusals in a host's queue, newest first. Only this query may search a queue."""
 
     def of_stream(self, slot: int, first: int, limit: int) -> Sequence[BacklogEntry]:
         """Return the first `limit` entries of the stream `slot` with numbers from `first` on, in ascending order."""
@@ -230,6 +234,11 @@ class MemoryBacklog:
     def messages(self, audience: int, after: int, limit: int) -> list[BacklogMessage]:
         """See `Backlog.messages`."""
         return list(map(BacklogMessage.of, self.of_audience(audience, after, limit)))
+
+    def refusals(self, audience: int, limit: int) -> list[BacklogMessage]:
+        """See `Backlog.refusals`."""
+        queue = (self.entries[self._at[position]] for position in reversed(self._queues.get(audience, [])))
+        return [BacklogMessage.of(entry) for entry in queue if entry.row.kind in REFUSAL_KINDS][:limit]
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""

@@ -246,6 +246,8 @@ PROOF_BYTES_MAX = 64
 """The size limit of a `proof`."""
 STORED_MAX = 1_000
 """The most sequence numbers in `Seen.stored`."""
+ABSENT_MAX = 7 * STORED_MAX
+"""The most sequence numbers that a station lists in `Welcome.absent`."""
 
 
 # ---- station to agent ----
@@ -285,8 +287,8 @@ class Welcome:
     passed: tuple[tuple[int, int], ...] = ()
     """(slot, n) pairs: no message of that slot up to n is pending for this host. Empty if not reported."""
     absent: tuple[int, ...] = ()
-    """Sequence numbers up to `last_number` that disappeared with a lost station. Those that had been acknowledged are
-    lost; the fate of the others is unknown. The agent must not resend any of them."""
+    """Sequence numbers up to `last_number` that disappeared with a lost station, or whose refusal the `gap` hides.
+    Those that had been acknowledged are lost; the fate of the others is unknown. The agent must resend none of them."""
     ended: tuple[tuple[int, int, str], ...] = ()
     """(slot, n of the SUB, topic) of subscriptions that the station has ended, repeated until the host is known to have
     received them. An empty topic stands for all subscriptions, whatever their ids."""

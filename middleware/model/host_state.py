@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from roamcast.middleware.model.rows import MessageId, Vector
+from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 _OWNS_ALL: Vector = ()
 """The encoding of an `own_floor` that equals `floor`. This usual case is empty, so that the field can be omitted."""
@@ -132,6 +132,10 @@ class HostState:
     """The bindings that no other is known to follow. It is empty until a join order has been guessed."""
     own_floor: Vector = ()
     """The part of `floor` that the newest incarnation has reached itself. Without `joined_at`, that is all of it."""
+    discarded_refusals: tuple[int, ...] = ()
+    """The sequence numbers whose refusals this station has deleted after an expiry (`state.refusals`)."""
+    was_closed: bool = False
+    """True if this state came with a snapshot while the host was about to be forgotten (`station.forgetting`)."""
 
     def __post_init__(self) -> None:
         if not self.joined_at:
@@ -141,6 +145,12 @@ class HostState:
     def has_expired(self) -> bool:
         """Whether the host has expired and not returned since."""
         return self.life % 2 == 1
+
+    @property
+    def may_lack_gap(self) -> bool:
+        """Whether the host has expired, and its floor does not show that it has been notified."""
+        slot, n = self.gap_entry
+        return self.has_expired or n > entry(self.floor, slot)
 
 
 class HostProgress(NamedTuple):
@@ -234,8 +244,9 @@ def _progress(plain: Any) -> HostProgress:
 
 
 def pack_state(state: HostState) -> bytes:
-    """Encode a host's state for the store or a snapshot. Unused fields that older stations lack are omitted."""
+    """Encode a host's state for the store or a snapshot. Unused trailing fields are omitted."""
     added = [state.rekeys, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
+    added += [state.discarded_refusals, state.was_closed]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -271,10 +282,10 @@ def unpack_state(data: bytes) -> HostState:
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        omitted: list[Any] = [0, (), (), (), ()]
-        rekeys, lossy, joined_at, contenders, own_floor = added + omitted[len(added) :]
+        omitted: list[Any] = [0, (), (), (), (), (), False]
+        rekeys, lossy, joined_at, contenders, own_floor, discarded, was_closed = added + omitted[len(added) :]
         counters = (number, life, epoch, cursor, home, since, all_ended_in, rekeys)
-        _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor))
+        _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
         if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
             raise ValueError("a field has the wrong length")
@@ -301,6 +312,8 @@ def unpack_state(data: bytes) -> HostState:
             tuple(joined_at),
             tuple(map(_contender, contenders)),
             _unpack_own_floor(tuple(own_floor), floor),
+            tuple(discarded),
+            bool(was_closed),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

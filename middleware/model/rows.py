@@ -75,6 +75,7 @@ TOPIC_KINDS = frozenset({Kind.TOPIC, Kind.RETAINED, Kind.CLEAR})
 MESSAGE_KINDS = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
 """The kinds that carry a host's message to other hosts."""
 SUBSCRIPTION_KINDS = frozenset({Kind.SUB, Kind.UNSUB, Kind.NOSUB})
+REFUSAL_KINDS = frozenset({Kind.REFUSED, Kind.NOSUB})
 PRESENCE_KINDS = frozenset({Kind.ONLINE, Kind.OFFLINE})
 VALUE_KINDS = frozenset({Kind.RETAINED}) | PRESENCE_KINDS
 """The kinds that can become a topic's retained message."""

@@ -114,6 +114,7 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
         cursor=cursor,
         home=row.slot,
         all_ended_in=0,
+        discarded_refusals=(),
     )
 
 
@@ -176,6 +177,8 @@ def after_progress(
         earlier = raised(earlier, update.floor)
     floor = _floor(earlier, state.joined_at, own)
     state = replace(state, floor=floor, own_floor=own, life=update.life or state.life, since=wall)
+    if state.discarded_refusals and not state.may_lack_gap:
+        state = replace(state, discarded_refusals=())
     return _apply_covered_changes(state, covers)
 
 

@@ -430,10 +430,14 @@ class StationCore:
 
     def forget(self, numbers: Collection[int]) -> None:
         """Delete all state of revoked hosts. A `begin_barrier` after their revocation everywhere must have passed."""
-        if self.joining_station is None:
+        if self.joining_station is None:  # otherwise the snapshot can still bring them; see `left_over_hosts`
             for number in numbers:
                 self.expiry.revoke(number)  # a station that has just joined may never have seen the revocation
-        self.forgetting.forget(set(numbers))
+            self.forgetting.forget(set(numbers))
+
+    def left_over_hosts(self) -> list[int]:
+        """Return the hosts that the others may have forgotten while this station joined (`Forgetting.left_over`)."""
+        return self.forgetting.left_over()
 
     def begin_barrier(self) -> LogBarrier | None:
         """Begin to wait until all stations have delivered all existing entries. Return None if that cannot begin."""

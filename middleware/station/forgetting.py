@@ -64,6 +64,17 @@ class Forgetting:
         subscribers = (other for family in families for other in station.registry.subscribers.get(family | host, ()))
         return not all(map(station.has_left, subscribers))
 
+    def left_over(self) -> list[int]:
+        """Return the hosts that were closed when this station joined, and of which it has no record.
+
+        The sponsor may have sent a host just before it stored the deletion of that host's record. The tombstone has no
+        number, so it cannot remove the host here. The result holds once this station has every member's configuration.
+        """
+        station = self._station
+        return [
+            host for host, state in station.registry.states.items() if state.was_closed and host not in station.names
+        ]
+
     def forget(self, hosts: Set[int]) -> None:
         """Delete everything about `hosts`, which have no custody records."""
         station = self._station

@@ -91,6 +91,11 @@ class Forgetter:
             marks = yield from self._find_due_hosts()
             if marks:
                 yield from self._forget(marks)
+        if self._engine.core.left_over_hosts():
+            yield from self._synchronise()  # their records may only be late
+            while hosts := self._engine.core.left_over_hosts():
+                self._engine.core.forget(hosts[:HOSTS_PER_STEP])
+                yield
         if keys := self._replicator.search_purged(self._has_unneeded_history):
             yield from self._synchronise()
             for some in _slices(keys, HISTORIES_PER_STEP):

@@ -1,6 +1,6 @@
 """The `Backlog` through which a core queries the backlog table.
 
-Indexes order the rows by id, audience and topic family. Every result is compared with the inventory.
+Indexes order the rows by id, audience and topic family. Every page is compared with the inventory.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from zlib import crc32
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import BacklogEntry, BacklogMessage
-from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, Kind, Vector, is_wildcard
+from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, REFUSAL_KINDS, Kind, Vector, is_wildcard
 from roamcast.mss_station.store import columns, inventory
 from roamcast.mss_station.store.checksums import Corrupt, Values
 from roamcast.mss_station.store.columns import KINDS, NUMBER_BITS, NUMBER_MASK, UNSIGNED_MASK, message_key
@@ -42,6 +42,10 @@ OF_AUDIENCE: Final = f"{SELECT} {AUDIENCE_PAGE}"
 OF_FAMILY: Final = f"{SELECT} {FAMILY_PAGE}"
 MESSAGES_OF_AUDIENCE: Final = f"{SELECT_MESSAGES} {AUDIENCE_PAGE}"
 MESSAGES_OF_FAMILY: Final = f"{SELECT_MESSAGES} {FAMILY_PAGE}"
+REFUSALS: Final = (
+    f"{SELECT_MESSAGES} INDEXED BY backlog_by_audience WHERE audience = ?"
+    f" AND kind IN {tuple(sorted(map(int, REFUSAL_KINDS)))} ORDER BY position DESC LIMIT ?"
+)
 OF_STREAM: Final = f"{SELECT} WHERE id <= (? << {NUMBER_BITS} | {NUMBER_MASK}) AND id > ? ORDER BY id LIMIT ?"
 FOLLOWING: Final = f"{SELECT} WHERE position > ?2 ORDER BY position LIMIT ?3"
 CUT_AT: Final = f"{SELECT} WHERE position <= ? ORDER BY position DESC LIMIT 1"
@@ -158,6 +162,16 @@ class StoredBacklog:
         """See `Backlog.messages`."""
         query = MESSAGES_OF_FAMILY if is_wildcard(audience) else MESSAGES_OF_AUDIENCE
         return self._guard.run(lambda: _messages(self._page(BACKLOG_EXCERPT, query, _list_of(audience), after, limit)))
+
+    def refusals(self, audience: int, limit: int) -> list[BacklogMessage]:
+        """See `Backlog.refusals`."""
+
+        def read() -> list[BacklogMessage]:
+            found = self._connection.execute(REFUSALS, (audience, limit)).fetchall()
+            BACKLOG_EXCERPT.verify(self._connection, found)
+            return _messages(found)
+
+        return self._guard.run(read)
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""

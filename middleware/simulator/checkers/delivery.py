@@ -314,9 +314,17 @@ class DeliveryChecker:
         The sender may miss REJECTED, and then learns of that from its stream. If it never does,
         `finish` reports the message as lost.
         """
-        if self.resends is None or message.to is None or not self.resends.is_refused(message.label):
-            return False
-        return self._was_expired(message.label, message.to)
+        return (
+            message.to is not None and self._is_only_refused(message) and self._was_expired(message.label, message.to)
+        )
+
+    def _is_only_refused(self, message: Sent) -> bool:
+        return self.resends is not None and self.resends.is_refused(message.label)
+
+    def _may_miss_refusal(self, message: Sent) -> bool:
+        """Return whether a station has refused the message, and a gap in its sender's stream may hide that."""
+        may_have_gap = self._gaps_allowed or (self.losses is not None and self.losses.may_have_gap(message.host))
+        return may_have_gap and (self._is_only_refused(message) or self._is_disputed(message))
 
     def _refused(self, time: int, host: str, label: str, reference: object) -> None:
         """Check a refusal. Receipts are not acknowledged, so it may repeat, but only for the same entry `reference`."""
@@ -377,6 +385,8 @@ class DeliveryChecker:
             message.unknown = True
         elif what == "expired" and self.lifetimes is not None:
             self.lifetimes.unsent(message)
+        elif what == "lost" and self._may_miss_refusal(message):
+            message.lost = True
         elif what == "lost":
             if self.losses is not None and self.losses.copied and message.stored:
                 raise Violation(
@@ -466,6 +476,8 @@ class DeliveryChecker:
             reported = message.forgotten or has_failed or message.label in bodies or self._is_disputed(message)
             if message.stored and ours and not reported and self.is_gone(message):
                 return f"{message.host} was notified that {message.label} is stored, and not that it is lost"
+            if message.stored and ours and not reported and self._is_only_refused(message):
+                return f"{message.host} was notified that {message.label} is stored, and not that it was refused"
         return None
 
     def _out_of_order(self, identity: Identity, first: Sent, second: Sent) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row
+from roamcast.middleware.model.rows import REFUSAL_KINDS, STATION_KINDS, Kind, MessageId, Row
 from roamcast.middleware.simulator.engine.items import decode_item
 from roamcast.middleware.simulator.nodes.group import Group
 
@@ -35,11 +35,11 @@ class Resends:
 
     def is_disputed(self, label: str) -> bool:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""
-        return len({kind in (Kind.REFUSED, Kind.NOSUB) for kind in self._entries.get(label, {}).values()}) > 1
+        return len({kind in REFUSAL_KINDS for kind in self._entries.get(label, {}).values()}) > 1
 
     def is_refused(self, label: str) -> bool:
         """Return whether the message is in the log, and only as a refusal."""
-        return set(self._entries.get(label, {}).values()) == {Kind.REFUSED}
+        return label in self._entries and set(self._entries[label].values()) <= REFUSAL_KINDS
 
     def label_of(self, message: MessageId) -> str | None:
         """Return the label of the host's message in the log entry with this id, or None."""

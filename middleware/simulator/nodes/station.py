@@ -131,8 +131,8 @@ class StationNode:
         self._inbox: list[tuple[str, tuple[Any, ...]]] = []
         self._actions: list[Callable[[StationCore], None]] = []
         self._forgetting: list[int] = []
-        self._erased: set[str] = set()
         """The hosts whose record has left the configuration, and whose state may still be on the disk."""
+        self._erased: set[str] = set()
         self._tick_at: int | None = None
         self._timers_at: int | None = 0
         """The core's next deadline, in the world's time."""
@@ -198,6 +198,8 @@ class StationNode:
             self.put(method, *arguments)
         if self._forgetting:
             self.put("forget", tuple(self._forgetting))
+        if self._left_over(self.core):
+            self.in_next_tick(lambda core: core.forget(self._left_over(core)))
         if self._erased:
             self.in_next_tick(self._erase_retained)
         self._unlogged = []
@@ -361,9 +363,15 @@ class StationNode:
         """Remove a revoked host from the configuration, and let the core delete its state."""
         self.known.pop(number, None)
         self._configuration = [each for each in self._configuration if each not in _revocation_inputs(number)]
-        self._forgetting.append(number)
+        view = self.disk.state.view
+        if view is None or not view.sponsor:  # a joining station keeps no note of a tombstone's number
+            self._forgetting.append(number)
         if self.up:
             self.put("forget", (number,))
+
+    def _left_over(self, core: StationCore) -> list[int]:
+        """Return the hosts that the service's pass deletes once it has every member's configuration."""
+        return [number for number in core.left_over_hosts() if number not in self.known]
 
     def in_next_tick(self, action: Callable[[StationCore], None]) -> None:
         """Call `action` with the core in its next tick, as a service does. Nothing happens if the station is down."""

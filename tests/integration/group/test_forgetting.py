@@ -15,6 +15,8 @@ from roamcast.mh_agent import Agent
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station import HostRevoked, NotNow, UsageError
 from roamcast.mss_station.admin import client
+from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.services.forgetter import Forgetter
 from tests.integration.audited_logs import assert_audit_is_clean
 from tests.integration.outcomes import assert_refused, bodies, stored, wait_replicated
 from tests.soak import churn
@@ -106,6 +108,34 @@ def test_no_station_accepts_a_subscription_that_the_deletion_of_its_owner_could_
         s2.restart()
         assert office.subscribe("$presence/ada").wait(TIMEOUT_S) == "refused"
         stored(office.unsubscribe("pos.ada"), office.subscribe("pos.recent"), office.subscribe("pos.*"))
+
+
+def test_a_station_that_joins_during_the_deletion_of_a_host_forgets_it_too(tmp_path, monkeypatch):
+    def pause(forgetter, names):
+        return [] if paused.exists() else delete_records(forgetter, names)
+
+    paused, delete_records = tmp_path / "paused", Forgetter._delete_records
+    paused.touch()
+    monkeypatch.setattr(Forgetter, "_delete_records", pause)
+    with AgeingGroup(tmp_path, 2, SETTINGS, later=1) as group:
+        s1, s2 = group.stations
+        with group.agent("ada", "s1") as ada:
+            stored(ada.broadcast("here"))
+        s1.admin.hosts.revoke("ada")
+        group.sync()
+        record = "SELECT value FROM lan_entry WHERE key = 'hosts/ada'"
+        before = query(s2, record)
+        group.pass_days()
+        until(lambda: query(s2, record) != before, "s2 learns that ada is about to be forgotten")
+        monkeypatch.setattr(ConfigRegistry, "_forget_host", ConfigRegistry.drop)  # as if the tombstone came first
+        s3 = group.join(s2)
+        group.start()
+        traces = "SELECT 1 FROM host UNION SELECT 2 FROM host_state UNION SELECT 3 FROM last_value"
+        until(lambda: query(s3, traces) == [1, 2, 3], "s3 has ada's state and presence")
+        paused.unlink()
+        wait_deleted(group.stations, ["ada"])
+        s3.restart()
+        until(lambda: not query(s3, traces), "s3 forgets ada")
 
 
 @pytest.mark.long

@@ -96,4 +96,14 @@ MUTANTS = (
             "self._away_too_long(record)",
         ),
     ),
+    Mutant(
+        "hidden_refusals_unlisted",
+        "A refused message keeps the receipt `stored` if its sender expires before the refusal arrives.",
+        Edit("middleware/state/refusals.py", "skipped_refusals", "", "return set()"),
+    ),
+    Mutant(
+        "joiner_keeps_forgotten_host",
+        "A station that joins while the others forget a host keeps that host's state and presence.",
+        Edit("middleware/membership/snapshot.py", "_Part.add_hosts", "version[1] in station.topics.closed", "False"),
+    ),
 )

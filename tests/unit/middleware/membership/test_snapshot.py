@@ -10,6 +10,7 @@ from roamcast.middleware.model.delivery_log import ORDER, Logged
 from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Snapshot
+from roamcast.middleware.model.topics import Topics
 from tests.unit.middleware.custody.on_topics import RETAINED, TOPIC, UNSUB, configure, subscribe
 from tests.unit.middleware.delivery.stored import backlog, kept
 from tests.unit.middleware.fake_host import GAP
@@ -226,3 +227,22 @@ def test_a_new_station_knows_both_ids_of_a_resent_message(make_net, seconds):
     assert sender.last_frame(Welcome).last_number == 2
     net.run(30 * SECOND)
     assert (kept(net), net.disks[3].duplicates) == (0, {})
+
+
+@pytest.mark.rules("joiner_keeps_forgotten_host")
+@pytest.mark.parametrize("has_record", [False, True])
+def test_a_closed_host_from_the_snapshot_is_left_over_unless_the_station_has_its_record(make_net, has_record):
+    net = make_net(1, 2)
+    closed, revoked = net.enrol("closed"), net.enrol("revoked")
+    for slot in net.cores:
+        net.tick(slot, lambda core: (core.revoke(closed.number), core.revoke(revoked.number)))
+        net.tick(slot, lambda core: core.set_topics(Topics(closed={closed.number})))
+    net.run(SECOND)
+    del net.hosts["revoked"]  # no configuration names it, as after a concurrent enrolment
+    if not has_record:
+        del net.hosts["closed"]
+    join_until(net, 3, parts=1)
+    net.tick(3, lambda core: core.forget([closed.number]))
+    finish(net, 3)
+    net.restart(3)
+    assert net.cores[3].left_over_hosts() == ([] if has_record else [closed.number])

@@ -49,6 +49,10 @@ def check_backlog(stored: Backlog, model: MemoryBacklog, rng: random.Random) -> 
                 one if one.size <= SMALL_ITEM_BYTES else one._replace(item=None)
                 for one in model.messages(audience, position, limit)
             ]
+    for audience in AUDIENCES:
+        assert [one._replace(item=None) for one in stored.refusals(audience, limit)] == [
+            one._replace(item=None) for one in model.refusals(audience, limit)
+        ]
     for first in (0, 1 << 40, *(entry.row.n + step for entry in sample for step in (0, 1))):
         for slot in range(SLOTS):
             assert stored.of_stream(slot, first, limit) == expected.of_stream(slot, first, limit)
@@ -83,7 +87,7 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
 @pytest.mark.quick("1")
 @pytest.mark.full("None")
 @pytest.mark.long
-@pytest.mark.parametrize("known_seed", [1, 2, 4, 5, 6, None])
+@pytest.mark.parametrize("known_seed", [1, 2, 3, 5, 6, None])
 def test_same_as_the_image_after_random_writes(
     directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
 ) -> None:

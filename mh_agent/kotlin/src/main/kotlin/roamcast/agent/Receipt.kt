@@ -50,7 +50,7 @@ public enum class ReceiptState {
     /** The message's `ttl` ended before a station stored it. */
     EXPIRED,
 
-    /** The only station that had stored the message was lost. */
+    /** The only station that had stored the message was lost, or its refusal expired with the backlog. */
     LOST,
 
     /** The agent cannot tell whether a station has stored the message. */

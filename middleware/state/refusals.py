@@ -1,0 +1,42 @@
+"""The refusals that a gap hides from their sender.
+
+A sender that has missed REJECTED takes its message for stored, until the refusal arrives in its stream. If the stream
+skips the refusal, because the sender has expired, WELCOME lists the message as absent instead. Each station keeps the
+numbers of the refusals that it deletes meanwhile. The stations may differ in those that the host already knows of.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import chain
+
+from roamcast.middleware.model.backlog import BacklogMessage
+from roamcast.middleware.model.host_frames import ABSENT_MAX
+from roamcast.middleware.model.rows import REFUSAL_KINDS, HostId, Kind, Row
+from roamcast.middleware.model.writes import Write
+from roamcast.middleware.state.station import StationState
+
+
+def note_deleted(station: StationState, deleted: Iterable[Row | BacklogMessage]) -> Iterator[Write]:
+    """Save the numbers of the refusals among the `deleted` entries that their senders may not have received."""
+    registry = station.registry
+    numbers: dict[int, set[int]] = {}
+    for row in [row for row in deleted if row.kind in REFUSAL_KINDS]:
+        if registry.state(row.host).may_lack_gap and station.is_current(HostId(row.host, row.incarnation)):
+            numbers.setdefault(row.host, set()).add(row.number)
+    for host, added in numbers.items():
+        state = registry.state(host)
+        newest = sorted(added.union(state.discarded_refusals))[-ABSENT_MAX:]
+        yield registry.put(replace(state, discarded_refusals=tuple(newest)))
+
+
+def skipped_refusals(station: StationState, host_id: HostId) -> set[int]:
+    """Return the sequence numbers whose refusals a host may miss if its stream continues from the end of the log."""
+    if not station.is_current(host_id):
+        return set()
+    host, incarnation = host_id
+    state = station.registry.state(host)
+    logged = (row for _, row in station.table.to_host(host, 0) if row.kind is Kind.REFUSED)
+    kept: Iterable[Row | BacklogMessage] = chain(station.queues.backlog.refusals(-host, ABSENT_MAX), logged)
+    return {*state.discarded_refusals, *state.refused, *(row.number for row in kept if row.incarnation == incarnation)}
