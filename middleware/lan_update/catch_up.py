@@ -13,16 +13,17 @@ pair, a node already has every change with two copies, so it waits only until it
 2 s, unless a batch is arriving or the peer has missed heartbeats since its last mark. A peer that is out of step may
 have changes that it made alone, so a change waits up to 1.5 s for such a peer too.
 
-A slow peer that is catching up itself can take very long to finish a round. A running node therefore treats it as down
-if it is the only peer out of step, has shown nothing new, and is not needed for a quick check. Refusals then go on
-after 5 s, and the ends of subscriptions and expiries after 30 s.
+A slow peer can take very long to finish a round while it keeps making progress: out of step it first lists its
+versions, and in step it first relays what it has received from others. A running node therefore treats one such peer as
+down if it has shown nothing new, and is not needed for a quick check. Refusals go on without a `straggler` after 5 s,
+and the ends of subscriptions and expiries without a `dispensable` peer after 30 s.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from itertools import count
+from itertools import chain, count
 from typing import Any
 
 from roamcast.middleware.lan_update.anti_entropy import Sessions
@@ -99,9 +100,42 @@ class CatchUp:
             return None
         return behind[0] if len(set(self.expected()).difference(behind)) >= self._needed() else None
 
-    def has_fetched(self, ticket: int, but: str | None = None) -> bool:
-        """Return whether this node has all that its responsive peers, except `but`, had at the `fetch` of `ticket`."""
-        return all(peer.rounds.received > ticket or not peer.responds or id == but for id, peer in self.peers.items())
+    def has_fetched(self, ticket: int) -> bool:
+        """Return whether this node has all that its responsive peers had at the `fetch` of `ticket`."""
+        return all(peer.rounds.received > ticket or not peer.responds for peer in self.peers.values())
+
+    def dispensable(self, ticket: int) -> str | None:
+        """Return the only peer that has not answered the `fetch` of `ticket`, if it has shown nothing new.
+
+        This node then has every change that two nodes had stored at that fetch. A peer that is down counts as one that
+        has not answered: if c has confirmed a grant with b, and b is down, only the mark of c brings that grant.
+        """
+        answered = self.answered(ticket)
+        missing = [id for id in self.peers if id not in answered]
+        if len(missing) != 1 or not answered or self.completeness.transfers:
+            return None
+        peer = self.peers[missing[0]]
+        return missing[0] if peer.has_reported and not self._has_shown_more(peer) else None
+
+    def _has_shown_more(self, peer: PeerProgress) -> bool:
+        """Return whether the peer has listed, or sent in an unfinished batch, an entry that this node still lacks."""
+        kept = ((entry.key, entry.version) for entry in (peer.batch.entries if peer.batch else ()))
+        held = self._replica.entries
+        return any(
+            (key not in held or held[key].version < version) and self._depends_on_others(key)
+            for key, version in chain(peer.session.want.items(), kept)
+        )
+
+    def owed_marks(self) -> dict[str, range]:
+        """Return, for each responsive peer with an open round, the tickets that it has yet to answer on this link."""
+        return {
+            id: range(
+                max(peer.rounds.received + 1, peer.linked),
+                max(self._fetch, peer.fetch, peer.linked, peer.rounds.began) + 1,
+            )
+            for id, peer in self.peers.items()
+            if peer.rounds.is_open and peer.responds
+        }
 
     def answered(self, ticket: int) -> list[str]:
         """Return the peers from which this node has all that they had when `fetch` returned `ticket`."""

@@ -106,6 +106,11 @@ class Rounds:
         return self._round is not None
 
     @property
+    def began(self) -> int:
+        """The ticket at which the open round began, or 0."""
+        return 0 if self._round is None else self._round.began
+
+    @property
     def has_ask(self) -> bool:
         """Whether an ask has yet to be sent."""
         return self._round is not None and not self._round.is_asked

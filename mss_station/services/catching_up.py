@@ -5,10 +5,12 @@ See docs/internals/catching-up.md.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final
 
+from roamcast.middleware.lan_update.catch_up import CatchUp
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.peer_link.core import PROBE, SETTLE
@@ -24,8 +26,9 @@ from roamcast.mss_station.system.metrics import Metrics
 CONNECT_TIMEOUT: Final = PROBE
 """The time after a start at which peers that neither answer nor refuse count as unreachable, if none has answered."""
 REFUSALS_WAIT: Final = 5 * SECOND
+"""The time after which refusals go on without a `CatchUp.straggler`, as if it were down."""
 DELETIONS_WAIT: Final = 30 * SECOND
-"""The times after which refusals, and then also deletions, go on without a `CatchUp.straggler`, as if it were down."""
+"""The time for which a `CatchUp.dispensable` peer may owe a mark, before deletions go on as if it were down."""
 PAUSE: Final = 2 * SECOND
 """The time without the timer of every second after which this station itself has paused, for example in a commit."""
 
@@ -35,6 +38,42 @@ class _Reachability(Enum):
     UP = auto()
     QUIET = auto()  # linked, but its heartbeats are missing
     UNLINKED = auto()
+
+
+class OwedMarks:
+    """The times since which the peers have owed end marks, so that one slow peer cannot hold up a denial for ever.
+
+    The time proves nothing: the marks of all other peers do. It only gives the slow peer the chance to deliver a change
+    that has a single copy. It runs from the oldest unanswered ask of any kind, so a series of checks, or a host that
+    moves to this station, does not begin the wait anew. A new link does, because the peer may have worked alone.
+    """
+
+    def __init__(self) -> None:
+        self._asks: dict[str, deque[tuple[int, int]]] = {}
+        """By peer, (ticket, monotonic time) of unanswered asks, oldest first."""
+
+    def note(self, catch_up: CatchUp, now: int) -> None:
+        """Record what the peers owe. Call this every second."""
+        before, self._asks = self._asks, {}
+        for id, tickets in catch_up.owed_marks().items():
+            asks = self._asks[id] = before.get(id) or deque()
+            while asks and asks[0][0] not in tickets:
+                asks.popleft()
+            if tickets and not (asks and asks[-1][0] == tickets[-1]):
+                if len(asks) > 1 and asks[1][1] + DELETIONS_WAIT <= now:  # it is overdue without the first one too
+                    asks.popleft()
+                asks.append((tickets[-1], now))
+
+    def suffice(self, catch_up: CatchUp, ticket: int, now: int) -> bool:
+        """Return whether the marks that have arrived end the check for which `CatchUp.fetch` returned `ticket`."""
+        if catch_up.has_fetched(ticket):
+            return True
+        overdue = [
+            id
+            for id, tickets in catch_up.owed_marks().items()
+            if any(owed in tickets and at + DELETIONS_WAIT <= now for owed, at in self._asks.get(id, ()))
+        ]
+        return bool(overdue) and catch_up.dispensable(ticket) in overdue
 
 
 class CatchUpMonitor:
@@ -54,6 +93,7 @@ class CatchUpMonitor:
         self._check: int | None = None
         """The ticket of the round with the peers that must end before the core's denials become final; None if no round
         is open."""
+        self._marks = OwedMarks()
         self._refusal_check: int | None = None
         """The ticket of the quick check for which the core's refusals wait, or None."""
         self._polled_at = self._resumed_at = self._started_at
@@ -71,7 +111,7 @@ class CatchUpMonitor:
 
     def _start(self) -> None:
         self._reach, self._is_steady, self._check = {}, False, None
-        self._refusal_check = None
+        self._refusal_check, self._marks = None, OwedMarks()
 
     # ---- the links ----
 
@@ -96,6 +136,7 @@ class CatchUpMonitor:
             self._is_steady = False
             self._engine.open_tick()
         now = self._engine.clock.now()
+        self._marks.note(self._replicator.catch_up, now)
         if now > self._polled_at + PAUSE:
             self._resumed_at = now
         self._polled_at = now
@@ -141,7 +182,7 @@ class CatchUpMonitor:
         before, self._behind = self._behind, replicator.catch_up.behind()
         if any(id not in before for id in self._behind):
             self.behind_since = engine.clock.now()
-        state = replicator.state(is_linked=engine.is_linked, omits_straggler=bool(self._straggler(REFUSALS_WAIT)))
+        state = replicator.state(is_linked=engine.is_linked, omits_straggler=self._omits_straggler())
         if state is not self._registry.catch_up:
             self._registry.catch_up = state
             core.set_catch_up(state)
@@ -157,15 +198,13 @@ class CatchUpMonitor:
         if state.is_behind or self._check is not None:
             self._is_steady = False
 
-    def _straggler(self, wait: int) -> str | None:
-        if not self._behind or self._is_starting or self._engine.clock.now() < self.behind_since + wait:
-            return None
-        return self._replicator.catch_up.straggler()
+    def _omits_straggler(self) -> bool:
+        if not self._behind or self._is_starting or self._engine.clock.now() < self.behind_since + REFUSALS_WAIT:
+            return False
+        return self._replicator.catch_up.straggler() is not None
 
     def _has_all_marks(self, ticket: int) -> bool:
-        catch_up, straggler = self._replicator.catch_up, self._straggler(DELETIONS_WAIT)
-        is_comparing = straggler is not None and not catch_up.peers[straggler].rounds.is_in_step
-        return catch_up.has_fetched(ticket, but=straggler if is_comparing else None)
+        return self._marks.suffice(self._replicator.catch_up, ticket, self._engine.clock.now())
 
     def _check_refusals(self) -> None:
         catch_up, core = self._replicator.catch_up, self._engine.core

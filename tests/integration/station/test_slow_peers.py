@@ -9,12 +9,15 @@ import time
 
 import pytest
 
+from examples.support.link_profiles import LinkProfile
 from roamcast.mh_agent import Agent, generate_keys
+from roamcast.mss_station.testing.group import wait_attached
 from tests.integration.station.catch_up_checks import events_before_the_end
 from tests.integration.station.trios import (
     CHANCE_S,
     PATIENT,
     Trio,
+    launch_impatient,
     members,
     next_change,
     sign_up,
@@ -118,6 +121,26 @@ def test_messages_pass_while_a_slow_peer_is_catching_up(tmp_path, is_revoking):
             assert next_change(ada) == ("room", "ended")
         assert events_before_the_end(backend, ada) == []
         assert s1.status()["catch_up"]["behind"]
+
+
+def test_a_subscription_ends_while_a_slow_peer_in_step_relays_what_the_station_has_already(tmp_path):
+    """The mark of s3 queues behind minutes of relayed entries. s3 never falls silent, and nobody is behind it."""
+    with Trio(tmp_path, PATIENT, launch_impatient) as group:
+        s1, s2, _ = group.stations
+        s1.admin.groups.add("room", ["ada"])
+        backend, ada = group.agent("backend", "s1"), group.agent("ada", "s2")
+        subscribe(ada, "room")
+        group.sync()
+        for proxy in group.links.select("s1", "s3"):
+            proxy.shape(LinkProfile(up_bits_per_s=32_000, down_bits_per_s=32_000))
+        group.begin_bulk_change(s2, 6_000).result()
+        ada.move("s1")
+        wait_attached(ada, "s1")
+
+        s1.admin.groups.drop("room", ["ada"])
+        assert next_change(ada) == ("room", "ended")
+        assert events_before_the_end(backend, ada) == []
+        assert not s1.status()["catch_up"]["behind"]
 
 
 @pytest.mark.long

@@ -12,7 +12,10 @@ from pathlib import Path
 
 from examples.support.cluster import Cluster, Station
 from roamcast.mh_agent import Agent, Subscription
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
+from roamcast.mss_station.services import catching_up
+from roamcast.mss_station.testing.local_station import fork_command
 from tests.integration.station.catch_up_checks import is_ready
 from tests.support import machine_faults
 from tests.support.incoming_links import reconnect
@@ -26,11 +29,22 @@ CHANCE_S = 0.5
 _numbers = itertools.count()
 
 
+def launch_impatient(arguments, output, environment):
+    """Start a station whose deletions wait 2 s for a slow peer."""
+    return fork_command(arguments, output, environment, _run_impatient)
+
+
+def _run_impatient(arguments: list[str]) -> int:
+    assert catching_up.DELETIONS_WAIT == 30 * SECOND
+    catching_up.DELETIONS_WAIT = 2 * SECOND
+    return machine_faults.run_with_faults(arguments)
+
+
 class Trio(Cluster):
     """All hosts may receive the topic `news`, and `@room` the topic `room`. `pool` runs requests that may wait."""
 
-    def __init__(self, home: Path, settings=()) -> None:
-        super().__init__(home, 3, launch=machine_faults.launch, settings={**OPEN_SIGNUP.settings, **dict(settings)})
+    def __init__(self, home: Path, settings=(), launch=machine_faults.launch) -> None:
+        super().__init__(home, 3, launch=launch, settings={**OPEN_SIGNUP.settings, **dict(settings)})
         self.pool = self._cleanup.enter_context(ThreadPoolExecutor(16))
         self.admin.groups.add("backend", ["backend"])
         self.admin.topics.add("news", receive="*")
