@@ -533,7 +533,7 @@ class Uplink:
         station = self.station
         limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
         if frame.timestamp > limit:  # the agent may have followed the clock of its former station
-            limit = self.live.skew.fastest_clock() + TIMESTAMP_LEAD
+            limit = self.live.skew.recent_clock() + TIMESTAMP_LEAD
         return frame.timestamp if 0 < frame.timestamp <= limit else 0
 
     def _addressed(self, session: HostSession, frame: Data, needs_check: bool) -> _Content:

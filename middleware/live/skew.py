@@ -15,6 +15,8 @@ LAG_STEP = 10 * MS
 """The change of the lag behind the fastest clock from which it is stored again."""
 LAG_MAX = 300 * SECOND
 """The largest lag that counts. It limits the harm of a wrong clock, and of a stored lag that is outdated."""
+PEAK_KEPT = 3_600 * SECOND
+"""The time for which agents may still follow a fast clock after it has been set back."""
 
 
 class _Sample(NamedTuple):
@@ -40,11 +42,15 @@ class SkewCheck:
         """The size of a forward jump of the local clock, until most peers have been measured again; otherwise 0."""
         self._off = 0
         """The median of the peers' clocks minus the local one, if the local clock is wrong; otherwise 0."""
+        self._peak_base = self._peak_until = 0
+        """The fastest recent clock minus the monotonic clock, and the monotonic time until which that counts."""
 
     def compare(self, peer: int, ahead: int) -> None:
         """Record that the clock of `peer` is `ahead` microseconds ahead of the local clock."""
         station = self._station
         self._samples[peer] = _Sample(ahead, station.wall + station.clock.lead - station.now, station.now)
+        if (fastest := self.fastest_clock()) >= self.recent_clock():
+            self._peak_base, self._peak_until = fastest - station.now, station.now + PEAK_KEPT
         self._evaluate()
         if abs((lag := self._lag()) - station.clock_lag) >= LAG_STEP:
             station.clock_lag = lag
@@ -64,6 +70,11 @@ class SkewCheck:
         """Return the latest UTC time that this station or a peer shows, going by each peer's last measurement."""
         station = self._station
         return max([station.wall, *(station.now + sample.base + sample.ahead for sample in self._samples.values())])
+
+    def recent_clock(self) -> int:
+        """Return `fastest_clock` as it would be if no clock had been set back within `PEAK_KEPT`."""
+        now = self._station.now
+        return max(self.fastest_clock(), now + self._peak_base if now < self._peak_until else 0)
 
     def _evaluate(self) -> None:
         """Decide whether the local clock is wrong, and report a change to the operator.

@@ -14,7 +14,6 @@ class Resends:
         self._group = group
         self._entries: dict[str, dict[MessageId, Kind]] = {}
         self._labels: dict[MessageId, str] = {}
-        self._has_agent_timestamp: dict[str, set[bool]] = {}
 
     def stored(self, row: Row) -> None:
         """Note an entry that has become durable at some station."""
@@ -23,15 +22,10 @@ class Resends:
             label = self._group.named[item.sender].label_of(item)
             self._entries.setdefault(label, {})[row.id] = row.kind
             self._labels[row.id] = label
-            self._has_agent_timestamp.setdefault(label, set()).add(row.timestamp > 0)
 
     def was_resent(self, label: str) -> bool:
         """Return whether several stations have accepted or refused the message."""
         return len(self._entries.get(label, ())) > 1
-
-    def was_restamped(self, label: str) -> bool:
-        """Return whether one station has kept the agent's timestamp, and another has replaced it as too far ahead."""
-        return len(self._has_agent_timestamp.get(label, ())) > 1
 
     def is_disputed(self, label: str) -> bool:
         """Return whether one station has accepted the message and another has refused it. Any host may then lack it."""

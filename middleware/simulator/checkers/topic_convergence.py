@@ -49,13 +49,6 @@ def _was_resent(value: LastValue, checker: DeliveryChecker) -> bool:
     return resends is not None and label is not None and resends.was_resent(label)
 
 
-def _restamped(value: LastValue, checker: DeliveryChecker) -> str | None:
-    """Return the label of the value's message if its entries have different timestamps, because of a wrong clock."""
-    resends = checker.resends
-    label = None if resends is None else resends.label_of((value.slot, value.n))
-    return label if resends is not None and label is not None and resends.was_restamped(label) else None
-
-
 def _outdated(topic: str, value: LastValue | None, checker: DeliveryChecker) -> list[str]:
     """Describe a retained message that a host has received, if it causally follows the one that the stations keep."""
     label = None if value is None or checker.resends is None else checker.resends.label_of((value.slot, value.n))
@@ -70,19 +63,16 @@ def values_differ(group: Group, checker: DeliveryChecker, names: Sequence[str], 
         return left
     reported = {}
     resent = set()
-    restamped = {}
     for name, number in topics.items():
         if (value := values.get(number)) is not None and not _may_be_lacking(value, checker):
             timestamp, slot, _ = value.order
             reported[name] = ((timestamp, slot), value.cleared)
             if _was_resent(value, checker):
                 resent.add(name)
-            if label := _restamped(value, checker):
-                restamped[name] = label
     for name, number in topics.items():
         left += _outdated(name, values.get(number), checker)
     for name in names:
-        differing = checker.topics.differing(checker.current[name], reported, resent, restamped)
+        differing = checker.topics.differing(checker.current[name], reported, resent)
         left += [differing] if differing else []
     return left
 

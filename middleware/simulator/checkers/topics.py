@@ -252,17 +252,12 @@ class TopicChecker:
         return next((known.label for known in later if known is not message and not self._is_gone(known)), None)
 
     def differing(
-        self,
-        identity: Identity,
-        values: dict[str, tuple[Stamp, bool]],
-        resent: Collection[str] = (),
-        restamped: dict[str, str] | None = None,
+        self, identity: Identity, values: dict[str, tuple[Stamp, bool]], resent: Collection[str] = ()
     ) -> str | None:
         """Describe a topic whose retained message the host lacks, or return None.
 
         `values`: topic -> (stamp, cleared). For the topics in `resent`, only the clock of a stamp is compared, because
-        the message has entered the log at two stations. `restamped` has the label of each message whose two entries
-        differ in the clock too. The host must have that very message.
+        the message has entered the log at two stations.
         """
         seen = self.of(identity)
         for topic, (stamp, cleared) in values.items():
@@ -275,7 +270,6 @@ class TopicChecker:
             known_timestamp, _ = known
             timestamp, _ = stamp
             is_same = known_timestamp == timestamp if topic in resent else known == stamp
-            is_same = is_same or (restamped is not None and restamped.get(topic) == label)
             if not is_same and not (cleared and known < stamp):
                 return f"{identity.host} has {label} {known} as newest of {topic}; stations have {stamp}"
         return None

@@ -106,4 +106,9 @@ MUTANTS = (
         "A station that joins while the others forget a host keeps that host's state and presence.",
         Edit("middleware/membership/snapshot.py", "_Part.add_hosts", "version[1] in station.topics.closed", "False"),
     ),
+    Mutant(
+        "corrected_clock_forgotten",
+        "A message with the timestamp of a clock that has since been corrected replaces the sender's next one.",
+        Edit("middleware/live/skew.py", "SkewCheck.recent_clock", "", "return self.fastest_clock()"),
+    ),
 )

@@ -27,7 +27,7 @@ MUTANTS = (
     Mutant(
         "peer_clocks_ignored",
         "A timestamp that follows the fast clock of another station is discarded.",
-        Edit("middleware/custody/uplink.py", "Uplink._timestamp", "self.live.skew.fastest_clock()", "station.wall"),
+        Edit("middleware/custody/uplink.py", "Uplink._timestamp", "self.live.skew.recent_clock()", "station.wall"),
     ),
     # Presence.
     Mutant(

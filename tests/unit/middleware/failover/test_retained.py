@@ -102,6 +102,28 @@ def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
     assert retained_everywhere(net) == [["=v3"]] * 3
 
 
+@pytest.mark.rules("corrected_clock_forgotten")
+def test_the_last_message_wins_after_a_failover_from_a_clock_that_was_corrected(net):
+    def set_clock(lead):
+        net.skews[1] = lead
+        for slot in (2, 3):
+            net.tick(slot, lambda core: core.peer_clock(1, lead))
+
+    set_clock(600 * SECOND)
+    (ada,) = net.attach(ada=1)
+    cut_off(net, 1)
+    net.run(SECOND)
+    ada.misses = (Uack, Msg)
+    ada.publish("v1", retain=True)
+    set_clock(0)
+    ada.misses = ()
+    ada.move(2)
+    net.wait_for(lambda: ada.receipts == {1: "stored"})
+    ada.publish("v2", retain=True)
+    net.faults.clear()
+    assert retained_everywhere(net) == [["=v2"]] * 3
+
+
 @pytest.mark.rules("refused_timestamp_ignored")
 def test_a_refused_copy_of_a_message_does_not_outrank_the_answer_to_a_later_one(net):
     net.skews[1] = 60 * SECOND
