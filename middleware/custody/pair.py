@@ -43,8 +43,10 @@ class Pair:
         """The value of `_watched` when a frame from the peer last arrived."""
         self._connected_at = 0
         """Its value when the connection to the peer was last not known to be closed."""
-        self._audible_at = 0
-        """Its value when the peer last showed that it hears this station."""
+        self._reported_at = 0
+        """Its value when the peer last showed whether it hears this station."""
+        self._unheard_for = 0
+        """The time for which the peer has kept reporting that it does not."""
         self._goal = (0, 0)
         """While the second copy is waived, an own entry and the monotonic time at which it was the last."""
 
@@ -84,7 +86,8 @@ class Pair:
         before, self._updated_at = self._updated_at, station.now
         if peer != self._peer:
             self._peer = peer
-            self._heard_at = self._connected_at = self._audible_at = self._watched
+            self._heard_at = self._connected_at = self._reported_at = self._watched
+            self._unheard_for = 0
             return
         # While this station stalls, the peer's frames wait unread, so that time is no evidence against the peer. It
         # must still count a little, or a station with a slow disk would never give up a dead peer.
@@ -96,7 +99,15 @@ class Pair:
             self._connected_at = self._watched
         # After each slow sync here, the peer's latest report lists this station as silent, but an earlier one does not.
         if station.own not in fifo.silent_at.get(peer, ()) or fifo.audible_at.get(peer) == station.now:
-            self._audible_at = self._watched
+            self._unheard_for, self._reported_at = 0, self._watched
+        elif fifo.inaudible_at.get(peer) == station.now:
+            # The age of a report is no evidence, because its correction may be queued behind a large frame.
+            self._unheard_for += min(self._watched - self._reported_at, self._timeout)
+            self._reported_at = self._watched
+
+    @property
+    def _timeout(self) -> int:
+        return max(self.station.settings.isolation_timeout, self.station.settings.heartbeat)
 
     def _obstacle(self, peer: int) -> str | None:
         """Return why the peer cannot hold the second copy, for the operator's log, or None if it can."""
@@ -106,12 +117,12 @@ class Pair:
             return "disconnected"
         if not fifo.holders:
             return "joining" if peer in station.view.joining else "retiring"
-        timeout = max(settings.isolation_timeout, settings.heartbeat)
+        timeout = self._timeout
         silence_max = SILENCES * timeout + fifo.timing.allowance(peer)
         if now - self._heard_at >= silence_max:
             return "silent"
         # The peer reports this station only after a silence of its own, so that one is deducted.
-        if now - self._audible_at >= silence_max - timeout:
+        if self._unheard_for >= silence_max - timeout:
             return "not-receiving"
         return "cannot-store" if peer in fifo.unable_to_store else None
 

@@ -243,8 +243,7 @@ class FifoEntity(PeerState):
             self._note_storing(sender, claims)
         if claims.full or beyond is not None:
             self.silent_at[sender] = () if beyond is None else beyond.down
-            if self.own not in self.silent_at[sender]:
-                self.audible_at[sender] = now
+            (self.inaudible_at if self.own in self.silent_at[sender] else self.audible_at)[sender] = now
         if near and beyond is not None and sender in self.accepted.beyond:
             self._merge_beyond(sender, beyond)
         elif beyond is not None and sender in self.place.far:

@@ -64,6 +64,8 @@ class PeerState:
         """The peers that can hold a second copy: all that are not known to be joining or handing over."""
         self.audible_at: dict[int, int] = {}
         """The time at which each peer last showed that it hears this station."""
+        self.inaudible_at: dict[int, int] = {}
+        """The time at which each peer last reported this station as silent."""
         self.contested: set[int] = set()
         """The streams of which a peer has requested settled entries since the last CLAIMS frame."""
         self.timing = PeerTiming()

@@ -30,7 +30,7 @@ MUTANTS = (
     Mutant(
         "pair_ignores_deafness",
         "A peer that does not hear this station is awaited for ever.",
-        Edit(PAIR, "Pair._obstacle", "now - self._audible_at >= silence_max - timeout", "False"),
+        Edit(PAIR, "Pair._obstacle", "self._unheard_for >= silence_max - timeout", "False"),
     ),
     Mutant(
         "pair_ignores_full_disk",
@@ -103,6 +103,11 @@ MUTANTS = (
         "pair_blames_peer_for_syncs",
         "A station with slow syncs concludes that the peer does not hear it.",
         Edit(PAIR, "Pair._watch", "fifo.audible_at.get(peer) == station.now", "False"),
+    ),
+    Mutant(
+        "pair_trusts_old_report",
+        "A report of silence keeps counting while its correction is queued behind a large frame.",
+        Edit(PAIR, "Pair._watch", "fifo.inaudible_at.get(peer) == station.now", "True"),
     ),
     Mutant(
         "lone_sessions_kept",

@@ -109,6 +109,24 @@ def test_slow_syncs_here_are_no_sign_that_the_peer_hears_nothing(net):
     assert copies(net) == (2, False) and reports(net) == []
 
 
+@pytest.mark.rules("pair_trusts_old_report", slots=PAIR)
+def test_a_report_of_silence_does_not_count_while_its_correction_waits_behind_a_large_frame(net):
+    (a,) = net.attach(a=1)
+    a.reach = {1}
+    net.freeze(1)
+    net.run(4_500 * MS)
+    net.hold = lambda source, target, frame: source == 2 or entries(of=1)(source, target, frame)
+    net.thaw(1)
+    a.send("large")
+    for _ in range(30):
+        net.tick(1, lambda core: core.peer_transferring(2))
+        net.tick(2, lambda core: core.peer_transferring(1))
+        net.run(SECOND)
+    assert a.receipts.get(1) != "stored"
+    net.drain()
+    assert a.receipts[1] == "stored" and reports(net) == []
+
+
 @pytest.mark.rules("failed_commit_forgotten", slots=PAIR)
 def test_a_peer_whose_commit_has_failed_is_not_awaited_until_it_has_stored_again(net):
     (a,) = net.attach(a=1)
