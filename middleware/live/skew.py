@@ -17,6 +17,8 @@ LAG_MAX = 300 * SECOND
 """The largest lag that counts. It limits the harm of a wrong clock, and of a stored lag that is outdated."""
 PEAK_KEPT = 3_600 * SECOND
 """The time for which agents may still follow a fast clock after it has been set back."""
+PEAK_JITTER = SECOND
+"""The most by which a clock can seem to fall between two measurements without having been set back."""
 
 
 class _Sample(NamedTuple):
@@ -49,7 +51,7 @@ class SkewCheck:
         """Record that the clock of `peer` is `ahead` microseconds ahead of the local clock."""
         station = self._station
         self._samples[peer] = _Sample(ahead, station.wall + station.clock.lead - station.now, station.now)
-        if (fastest := self.fastest_clock()) >= self.recent_clock():
+        if (fastest := self.fastest_clock()) >= self.recent_clock() - PEAK_JITTER:
             self._peak_base, self._peak_until = fastest - station.now, station.now + PEAK_KEPT
         self._evaluate()
         if abs((lag := self._lag()) - station.clock_lag) >= LAG_STEP:

@@ -80,6 +80,8 @@ class Adversary:
         """
         options = self._options
         self._end = self._world.now + duration
+        if options.live and options.skew:  # a station that has restarted must learn again that its clock is off
+            LiveClocks(self._world, self._group, options.live_skew).compare(self._end, self._deployment.wired.answers)
         self._repeat(f"{name} load", options.messages, self._send)
         self._repeat(f"{name} live", options.live, self._send_live)
         self._repeat(f"{name} hops", options.hops_count, self._hop)

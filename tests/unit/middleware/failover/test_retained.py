@@ -103,14 +103,16 @@ def test_the_last_message_wins_after_a_failover_from_a_fast_clock(net):
 
 
 @pytest.mark.rules("corrected_clock_forgotten")
-def test_the_last_message_wins_after_a_failover_from_a_clock_that_was_corrected(net):
+def test_the_last_message_wins_after_a_failover_from_a_clock_that_was_corrected(net, monkeypatch):
     def set_clock(lead):
         net.skews[1] = lead
         for slot in (2, 3):
             net.tick(slot, lambda core: core.peer_clock(1, lead))
 
-    set_clock(600 * SECOND)
+    monkeypatch.setattr("roamcast.middleware.live.skew.PEAK_KEPT", 5 * SECOND)
+    set_clock(600 * SECOND + 1_000)  # measurements vary
     (ada,) = net.attach(ada=1)
+    set_clock(600 * SECOND)
     cut_off(net, 1)
     net.run(SECOND)
     ada.misses = (Uack, Msg)
