@@ -230,7 +230,7 @@ class Sessions:
         lost = range(first_lost, last_lost + 1) if reports_loss else range(0)
         absent = {*lost[-ABSENT_MAX:]}
         if record.gap and covers(base, station.vector()):
-            skipped = skipped_refusals(station, record.host_id) - absent
+            skipped = skipped_refusals(station, record.host_id, hello.first_unacked) - absent
             absent.update(nlargest(ABSENT_MAX - len(absent), skipped))
         passed = state.floor if record.spool else base
         is_passed_known = hello.token is None and (not record.spool or state.stage is Stage.COMPLETE)

@@ -100,6 +100,8 @@ class Outcomes:
         may_be_forgotten = len(self._failed) >= FAILED_MAX and all(
             each == incarnation32 and failed > number for each, failed in self._failed
         )
+        if len(self._lost) >= FAILED_MAX and self._lost[0].incarnation32 == incarnation32:
+            may_be_forgotten = may_be_forgotten or number < self._lost[0].first
         return message, "unknown" if may_be_forgotten else "stored", ""
 
     def not_stored(self) -> list[Numbered]:

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from heapq import nlargest
 from itertools import chain
 
 from roamcast.middleware.model.backlog import BacklogMessage
-from roamcast.middleware.model.host_frames import ABSENT_MAX
-from roamcast.middleware.model.rows import REFUSAL_KINDS, HostId, Kind, Row
+from roamcast.middleware.model.host_frames import ABSENT_MAX, STORED_MAX
+from roamcast.middleware.model.rows import REFUSAL_KINDS, HostId, Row
 from roamcast.middleware.model.writes import Write
+from roamcast.middleware.state.host_rules import REFUSED_KEPT
 from roamcast.middleware.state.station import StationState
 
 
@@ -31,12 +33,21 @@ def note_deleted(station: StationState, deleted: Iterable[Row | BacklogMessage])
         yield registry.put(replace(state, discarded_refusals=tuple(newest)))
 
 
-def skipped_refusals(station: StationState, host_id: HostId) -> set[int]:
-    """Return the sequence numbers whose refusals a host may miss if its stream continues from the end of the log."""
+def skipped_refusals(station: StationState, host_id: HostId, first_unacked: int) -> set[int]:
+    """Return the sequence numbers whose refusals a host may miss if its stream continues from the end of the log.
+
+    Of the numbers below `first_unacked`, which have their receipts, only the newest are included. The agent may have
+    heard older refusals and forgotten them, and would then report those messages again.
+    """
     if not station.is_current(host_id):
         return set()
     host, incarnation = host_id
-    state = station.registry.state(host)
-    logged = (row for _, row in station.table.to_host(host, 0) if row.kind is Kind.REFUSED)
+    state, table = station.registry.state(host), station.table
+    logged = (row for _, row in table.to_host(host, 0))
+    if len(state.refused) == REFUSED_KEPT:  # the table has no index of refused SUBs, and the state lacks some
+        logged = (row for origin in table.origins for row in origin.rows if row.host == host and row.position)
     kept: Iterable[Row | BacklogMessage] = chain(station.queues.backlog.refusals(-host, ABSENT_MAX), logged)
-    return {*state.discarded_refusals, *state.refused, *(row.number for row in kept if row.incarnation == incarnation)}
+    numbers = {row.number for row in kept if row.kind in REFUSAL_KINDS and row.incarnation == incarnation}
+    numbers.update(state.discarded_refusals, state.refused)
+    unconfirmed = {number for number in numbers if number >= first_unacked}
+    return unconfirmed.union(nlargest(STORED_MAX, numbers - unconfirmed))

@@ -68,3 +68,38 @@ def test_a_placeholder_is_recognised_by_its_number_whatever_the_refusal_says(scr
     session.deliver(*(session.own(n, n, Kind.REFUSED, reason) for n, reason in reasons.items()), mail(3, "end"))
     host.bodies_through("end")
     assert [host.call("receipt", key=each["key"])["state"] for each in (expired, refused)] == ["expired", "refused"]
+
+
+def send_many(host, session, count, *, are_refused=False):
+    """Send more messages than fit the outbox, and confirm them. Return the answers to the commands."""
+    sent = []
+    while len(sent) < count:
+        numbers = range(len(sent) + 1, min(count, len(sent) + 500) + 1)
+        sent += map(host.answer, [host.ask("send", to="bob", body="") for _ in numbers])
+        session.expect(Data, number=numbers[-1])
+        for number in numbers if are_refused else ():
+            session.send(Rejected(session.epoch, number, 1, number, "no"))
+        session.confirm(numbers[-1])
+        host.reaches(sent[-1], "refused" if are_refused else "stored")
+    return sent
+
+
+@pytest.mark.long
+@pytest.mark.needs("receipts")
+def test_known_refusals_keep_their_receipts_if_a_forgotten_one_is_listed_as_absent(script):
+    host, session = script.open(), script.accept()
+    sent = send_many(host, session, 1_001, are_refused=True)
+    session.end()
+    script.accept(last_number=len(sent), absent=tuple(range(1, len(sent) + 1)), gap=True).expect(Ack)
+    assert host.call("receipt", key=sent[-1]["key"])["state"] == "refused"
+
+
+@pytest.mark.long
+@pytest.mark.needs("receipts")
+def test_a_forgotten_loss_does_not_become_stored(script):
+    host, session = script.open(), script.accept()
+    sent = send_many(host, session, 2_002)
+    session.end()
+    script.accept(last_number=len(sent), absent=tuple(range(1, len(sent), 2)), gap=True).expect(Ack)
+    states = [host.call("receipt", key=sent[index]["key"])["state"] for index in (0, -2, -1)]
+    assert states[0] in ("lost", "unknown") and states[1:] == ["lost", "stored"]

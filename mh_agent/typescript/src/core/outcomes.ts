@@ -81,9 +81,9 @@ export class Outcomes {
     const lost = new Set(absent.filter((number) => number < firstUnacked));
     const listedFrom = absent.reduce((least, number) => Math.min(least, number), firstUnacked);
     for (let number = from; from && absent.length && number < listedFrom; number++) lost.add(number);
-    for (const number of [...lost].sort((a, b) => a - b)) {
-      if (!this.failureOf(this.numbered(number))) this.fail(number, { state: "lost" });
-    }
+    // They are selected first, because each new failure can displace a known one.
+    const stored = [...lost].filter((number) => !this.failureOf(this.numbered(number)));
+    for (const number of stored.sort((a, b) => a - b)) this.fail(number, { state: "lost" });
     this.unreplicated = this.unreplicated.filter((number) => !lost.has(number));
   }
 

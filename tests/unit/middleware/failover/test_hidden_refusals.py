@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model.host_frames import Msg, Rejected, Uack
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.failover.group import COLLECTED, Group
 
@@ -63,3 +64,29 @@ def test_a_refusal_that_the_sender_has_heard_keeps_its_receipt():
     ada.move(2)
     net.wait_for(lambda: "Discontinuity" in ada.got)
     assert ada.receipts == {1: "refused"}
+
+
+def test_many_refusals_that_the_sender_has_heard_are_not_reported_again(net):
+    [ada] = net.attach(ada=1)
+    ada.misses = (Msg,)
+    for _ in range(11):
+        ada.do(lambda core: [core.submit(b"", "nobody", Kind.MAIL) for _ in range(100)])
+    ada.suspend()
+    ada.misses = ()
+    expire(net, ada)
+    ada.move(2)
+    net.wait_for(lambda: "Discontinuity" in ada.got)
+    assert list(ada.receipts.values()) == ["refused"] * 1_100
+
+
+def test_refused_subscriptions_are_found_although_the_state_remembers_only_a_few(net):
+    [ada] = net.attach(ada=1)
+    ada.misses = (Rejected, Uack, Msg)
+    for _ in range(20):
+        ada.subscribe("no such topic")
+    ada.suspend()
+    ada.misses = ()
+    expire(net, ada)
+    ada.move(2)
+    net.wait_for(lambda: "Discontinuity" in ada.got)
+    assert list(ada.receipts.values()) == ["unknown"] * 20

@@ -58,7 +58,9 @@ internal class Outcomes(private val context: Context, private val identity: Iden
         val firstListed = absent.minOrNull() ?: return
         val lost = absent.filterTo(HashSet()) { it < outbox.firstUnacked }
         if (from > 0) lost += from..<minOf(firstListed, outbox.firstUnacked)
-        for (number in lost.sorted()) if (failureOf(numbered(number)) == null) fail(number, ReceiptState.LOST)
+        // They are selected first, because each new failure can displace a known one.
+        val stored = lost.filter { failureOf(numbered(it)) == null }
+        for (number in stored.sorted()) fail(number, ReceiptState.LOST)
         unreplicated.removeAll(lost)
     }
 
