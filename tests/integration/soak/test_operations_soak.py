@@ -24,8 +24,18 @@ NEVER_BEHIND = Mutant(
 )
 WAITS_FOR_ALL = Mutant(
     "waits_for_all",
-    "An enrolment waits for the slowest peer.",
+    "Enrolments and refusals wait for the slowest peer that responds.",
     Edit(CATCH_UP, "CatchUp._needed", "len(self.peers) - 1", "len(self.peers)"),
+)
+WAITS_FOR_SILENT = Mutant(
+    "waits_for_silent",
+    "An enrolment waits for the slowest peer, even if that has fallen silent.",
+    Edit(
+        "middleware/lan_update/inquiries.py",
+        "Inquiries.awaited",
+        "self._catch_up.awaited([id for id in answered if peers[id].has_reported])",
+        "peers",
+    ),
 )
 TRUSTS_OWN_CLOCK = Mutant(
     "trusts_own_clock",
@@ -49,8 +59,10 @@ def test_the_soak_fails_stations_that_act_on_a_part_of_their_configuration(tmp_p
 @pytest.mark.parametrize(
     ("mutant", "faults", "expected"),
     [
-        # A slow station that happens to miss a heartbeat counts as dead and does no harm, so this case has repetitions.
-        pytest.param(WAITS_FOR_ALL, 2 * [Fault("slow", 2.2), Fault("slow-return", 2.2)], {"failed sign-up"}, id="disk"),
+        # The API repeats a sign-up, so one fails only if it is held up for 25 s without a break. A slow disk makes its
+        # station fall silent at chance moments, each of which would be a break for WAITS_FOR_ALL. A backlog does not.
+        pytest.param(WAITS_FOR_ALL, [Fault("backlog")], {"failed sign-up"}, id="backlog"),
+        pytest.param(WAITS_FOR_SILENT, [Fault("slow", 10)], {"failed sign-up"}, id="disk"),
         pytest.param(TRUSTS_OWN_CLOCK, [Fault("clock", 3_600)], {"ready station", "lost direct message"}, id="clock"),
     ],
 )

@@ -13,6 +13,7 @@ times.
 
 - A slow disk: each sync takes 0.3 to 10 s. The station is in step, or is catching up after a restart.
 - Narrow links: 32 or 64 kbit/s, with a round trip of 300 ms.
+- A backlog: a peer adds 5,000 names to a host group, which the station relays to the other with a round trip of 1.2 s.
 - A wrong clock: 15 minutes to a day, ahead or behind. The station must become unready, and its hosts then exchange
   messages with a `ttl`.
 - A bulk change: the station adds 4,000 names to a host group, over links with a round trip of 600 ms.

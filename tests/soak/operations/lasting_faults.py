@@ -7,6 +7,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack
 
 from examples.support.cluster import Station
+from examples.support.link_profiles import LinkProfile
 from roamcast.mss_station.testing import wait_for
 from roamcast.mss_station.testing.waiting import poll
 from tests.soak.faults import partitioned
@@ -101,6 +102,19 @@ def _narrow(context: Context, fault: Fault, station: Station, visitors: Sequence
         return _begin_enrolment(context, station)
 
 
+def _backlog(context: Context, fault: Fault, station: Station, visitors: Sequence[str]) -> None:
+    """The station's marks to one peer queue for a minute behind the entries that it relays from the other.
+
+    The link has a long round trip, because a low rate would also make the station miss heartbeats now and then.
+    """
+    group = context.group
+    writer, other = context.rng.sample(group.peers_of(station), 2)
+    with trial(context, str(fault), station, visitors):
+        for proxy in group.links.select(station.id, other.id):
+            proxy.shape(LinkProfile(round_trip_s=1.2))
+        _begin_bulk_change(context, writer, 5_000).result()
+
+
 def _clock(context: Context, fault: Fault, station: Station, visitors: Sequence[str]) -> None:
     with trial(context, str(fault), station) as record:
         shift_clock(station, fault.size)
@@ -162,6 +176,7 @@ PLAYS = {
     "slow": _slow,
     "slow-return": _slow_return,
     "narrow": _narrow,
+    "backlog": _backlog,
     "clock": _clock,
     "bulk": _bulk,
     **dict.fromkeys(("stop", "kill", "bulk-stop", "bulk-kill"), _down),

@@ -14,6 +14,7 @@ FAULTS = {
     "slow": "syncs of {:g} s in step",
     "slow-return": "syncs of {:g} s out of step",
     "narrow": "links of {:g} kbit/s",
+    "backlog": "a backlog on one link",
     "clock": "a clock error of {:+g} s",
     "bulk": "a bulk change",
     "bulk-stop": "a stop in a bulk change",
@@ -69,7 +70,7 @@ def _draw_faults(seed: int) -> tuple[Fault, ...]:
         Fault(f"bulk-{in_bulk}"),
         Fault(at_rest),
     ]
-    return Fault("none"), *rng.sample(faults, len(faults)), Fault("none")
+    return Fault("none"), *rng.sample(faults, len(faults)), Fault("backlog"), Fault("none")
 
 
 @dataclass(frozen=True)
