@@ -101,5 +101,6 @@ def test_a_forgotten_loss_does_not_become_stored(script):
     sent = send_many(host, session, 2_002)
     session.end()
     script.accept(last_number=len(sent), absent=tuple(range(1, len(sent), 2)), gap=True).expect(Ack)
+    host = script.crash()
     states = [host.call("receipt", key=sent[index]["key"])["state"] for index in (0, -2, -1)]
     assert states[0] in ("lost", "unknown") and states[1:] == ["lost", "stored"]
