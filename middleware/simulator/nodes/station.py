@@ -349,7 +349,6 @@ class StationNode:
         if erases:
             self.configure("erase", number)
             self._erased.add(self.known.get(number, ""))
-            self.in_next_tick(self._erase_retained)
 
     def _erase_retained(self, core: StationCore) -> None:
         """Delete the retained messages that erased hosts have sent before, as the station's eraser does."""
@@ -450,6 +449,8 @@ class StationNode:
         core.begin(self._world.now - self._zero, WALL_ZERO + self._world.now + self._skew)
         for method, arguments in inbox:
             getattr(core, method)(*arguments)
+            if method == "erase":  # an earlier search would miss a message that is delivered in between
+                self._actions.append(self._erase_retained)
         has_only_frames = not self._actions and all(method in ("receive_host", "receive_peer") for method, _ in inbox)
         while self._actions:
             self._actions.pop(0)(core)
