@@ -57,6 +57,8 @@ class Permissions:
         self._version = 0
         self.closed: frozenset[int] = frozenset()
         """The hosts whose own topics are closed, by number."""
+        self._closed_owners: set[str] = set()
+        """The same by name."""
         self.ever_denied: set[tuple[str, str]] = set()
         """(host, configured topic) for each permission to receive that was ever revoked."""
 
@@ -134,8 +136,14 @@ class Permissions:
         self.publish()
 
     def close(self, host: int) -> None:
-        """Close the own topics of a host that is about to be forgotten."""
+        """Close the own topics of a host that is about to be forgotten.
+
+        A station that has yet to learn of the revocation then refuses the host's messages on them.
+        """
         self.closed |= {host}
+        for name in (each.name for each in self._group.hosts if each.number == host):
+            self._closed_owners.add(name)
+            self._trace.report("permission", name, FAMILY, "send")
         self.publish()
 
     def initialise(self, station: StationNode) -> None:
@@ -165,6 +173,8 @@ class Permissions:
         if topic.startswith(PRESENCE_PREFIX):
             return (self.presence and what == "receive"), joined + self.spread_max + 1
         key = (host, configured(topic), what)
+        if what == "send" and other == host and host in self._closed_owners:
+            return False, NEVER
         is_foreign = what == "send" and key[1] == FAMILY and other != host
         allowed = key[1] in self._configured and key not in self._denied and not is_foreign
         return allowed, max(self._since.get(key, 0), joined) + self.spread_max + 1
