@@ -76,6 +76,9 @@ class CatchUpChecker:
                 case PutEntry(entry):
                     past = dict(self._stores.has(number)) if is_complete else {}
                     self._pasts[entry.key, entry.version] = past
+                    if not is_complete:  # a provisional entry that the node overwrites is no longer in its store
+                        others = (each for each in self._unchecked.get(number, ()) if each.key != entry.key)
+                        self._unchecked[number] = list(others)
         if is_complete and not (self._stores.rolled_back or self._has_removal):
             for entry in self._unchecked.pop(number, ()):
                 self._require(number, self._pasts[entry.key, entry.version], f"is complete with {entry.key}")
