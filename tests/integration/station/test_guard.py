@@ -125,6 +125,7 @@ def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
         (connection,) = engine.hosts._guard._open.values()
         return connection.tcp.intake().taken - connection.read
 
+    assert_served(ann)  # the ACK that confirms the session must not count as a part of the handshake
     handshake = station.call(unread)
     station.call(stall)
     assert_served(ann)
