@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import closing, suppress
 from functools import cache
+from itertools import pairwise, starmap
+from operator import lt
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry, LanImage, has_seen
-from roamcast.mss_station.store.checksums import Values
+from roamcast.mss_station.store.checksums import Corrupt, Values
 from roamcast.mss_station.store.lan import load_incomplete, select_history, version_of
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.own_row import load_own
@@ -26,15 +29,24 @@ ENTRIES: Final = (
     f"SELECT {', '.join(f'e.{name}' for name in _NAMES)}, e.checksum, h.wall, h.checksum"
     f" FROM lan_entry e LEFT JOIN lan_history h ON {_LINE_REPEATS_ENTRY} ORDER BY e.key"
 )
+_IS_STORED_LAST: Final = (
+    "(+h.time, +h.count, +h.node, +h.boot) IS (SELECT time, count, node, boot FROM lan_history WHERE key = h.key"
+    " ORDER BY time DESC, count DESC, node DESC, boot DESC LIMIT 1)"
+)
 OTHER_LINES: Final = (
-    "h WHERE coalesce((SELECT h.time >= coalesce(e.after_time, 0)"
-    f" AND NOT ({_LINE_REPEATS_ENTRY}) FROM lan_entry e WHERE e.key = h.key),"
-    " NOT EXISTS (SELECT 1 FROM lan_history WHERE key = h.key AND +key = h.key"
+    f"h WHERE coalesce((SELECT CASE WHEN {_LINE_REPEATS_ENTRY} THEN 0"
+    f" ELSE h.time >= coalesce(e.after_time, 0) OR {_IS_STORED_LAST} END FROM lan_entry e WHERE e.key = h.key),"
+    f" {_IS_STORED_LAST} OR NOT EXISTS (SELECT 1 FROM lan_history WHERE key = h.key AND +key = h.key"
     " AND (+time, count, node, boot < 0, boot) > (h.time, h.count, h.node, h.boot < 0, h.boot)))"
 )
 """The lines that `ENTRIES` lacks: those since the version that the entry replaced, or the newest of a key without an
 entry. A damaged line can be out of order and mislead a search. `+` makes SQLite compare each row that it finds, so that
-such a line is selected too, and its checksum is verified."""
+such a line is selected too, and its checksum is verified. So is the line in a key's last place, because damage can make
+the newest line look old."""
+OTHER_VERSIONS: Final = (
+    "SELECT key, time, count, node, boot FROM lan_history h"
+    f" WHERE NOT EXISTS (SELECT 1 FROM lan_entry e WHERE {_LINE_REPEATS_ENTRY}) ORDER BY key, time, count, node, boot"
+)
 
 
 def load_lan(connection: Connection) -> LanImage:
@@ -45,6 +57,7 @@ def load_lan(connection: Connection) -> LanImage:
     """
     LAN_ENTRY.check_count(connection)
     LAN_HISTORY.check_count(connection)
+    _check_order(connection)
     image = LanImage(incomplete=load_incomplete(connection), alive=load_own(connection).alive)
     _load_entries(connection, image)
     for line in select_history(connection, OTHER_LINES):
@@ -53,6 +66,14 @@ def load_lan(connection: Connection) -> LanImage:
             image.apply(line)
             image.forget(line.entry.key)
     return image
+
+
+def _check_order(connection: Connection) -> None:
+    """Raise Corrupt if a line is out of order, as a needed one usually is when damage has made it look old."""
+    with closing(connection.execute(OTHER_VERSIONS)) as versions, suppress(TypeError):
+        if all(starmap(lt, pairwise(versions))):
+            return
+    raise Corrupt("the rows of lan_history are out of order")
 
 
 def _load_entries(connection: Connection, image: LanImage) -> None:
