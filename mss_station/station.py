@@ -73,7 +73,7 @@ from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.setup import damage, join_files
 from roamcast.mss_station.setup.upgrade_wait import UpgradeWait
-from roamcast.mss_station.store import STORE_NAME, Store
+from roamcast.mss_station.store import Store
 from roamcast.mss_station.system import datadir
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control_server import ControlServer
@@ -205,7 +205,7 @@ class Station:
         Raises:
             CannotBind: An endpoint cannot be bound.
             ControlError: The control socket cannot be created.
-            StoreWentBack: The store is an old copy: a peer knows of later state, or did at an earlier start.
+            StoreWentBack: The store is an old copy: a peer or host knows of later state, or did at an earlier start.
             StoreError: The store cannot be opened, or has become unusable.
             StationRetired: The group has ended this station's membership.
             InvariantError: An internal check failed. This is a bug in Roamcast.
@@ -365,7 +365,6 @@ class Station:
         """Open the store, the replicated configuration, the core and the delivery log."""
         config, signer, metrics = self._local.config, self._local.signer, self._metrics
         own = config.info
-        was_copied = datadir.was_copied(self._path, STORE_NAME)
         opened = stack.enter_context(open_store(self._path, config))
         if set_drafts_aside(opened):
             opened = load_store(self._path, config, opened.store)
@@ -373,7 +372,7 @@ class Station:
         if store.is_in_doubt():
             _log.warning(
                 "store_in_doubt: the write-ahead log in %s was torn by a crash or is damaged, so confirmed messages "
-                "may be missing; a station with peers waits until all of them have answered",
+                "may be missing; the station waits for all its peers, and tells its hosts unless those rule out a loss",
                 self._path,
             )
         check_membership(own, registry.own_record(), image.view)
@@ -404,7 +403,7 @@ class Station:
             invitations=Invitations(image.invitations),
             peers_seen=PeersSeen(self._path),
             replicator=replicator,
-            current=CurrentCore(registry, own.slot, image, was_copied=was_copied),
+            current=CurrentCore(registry, own.slot, image),
             uploader=uploader,
             log=log,
         )
