@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from docs.tables import table
 from roamcast.mss_station.backend.api import app
 from roamcast.mss_station.backend.api.models import Body
-from roamcast.mss_station.config.profiles import OPEN_SIGNUP
+from roamcast.mss_station.config.profiles import OPEN_SIGNUP, STANDARD
 from roamcast.mss_station.config.settings import AT_ONCE, ORDERED_PAIRS, SETTINGS
 from roamcast.mss_station.monitoring import exporter
 from roamcast.mss_station.monitoring.health import assess
@@ -47,12 +47,14 @@ def metrics() -> str:
     return table(["Metric", "Meaning"], rows)
 
 
-def open_signup() -> str:
-    """Return the table of the settings that the profile `open-signup` gives a new group."""
-    rows = []
-    for name, value in {**OPEN_SIGNUP.settings, **OPEN_SIGNUP.for_new_groups}.items():
-        rows.append((f"`{name}`", f"`{value}`"))
-    return table(["Setting", "Value"], rows)
+def new_group() -> str:
+    """Return the table of the settings that a new group gets, by default and from the profile `open-signup`."""
+    standard, open_signup = ({**each.settings, **each.for_new_groups} for each in (STANDARD, OPEN_SIGNUP))
+    rows = [
+        (f"`{name}`", *(f"`{values[name]}`" if name in values else "not set" for values in (standard, open_signup)))
+        for name in standard | open_signup
+    ]
+    return table(["Setting", "Without a profile", "With `open-signup`"], rows)
 
 
 def settings() -> str:
@@ -104,7 +106,7 @@ def _body_fields(route: APIRoute) -> Iterator[str]:
 
 TABLES: dict[str, Callable[[], str]] = {
     "metrics": metrics,
-    "open-signup": open_signup,
+    "new-group": new_group,
     "routes": routes,
     "settings": settings,
     "station-toml": station_toml,

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
@@ -16,6 +17,7 @@ from roamcast.middleware.model.config_records import Entry
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity
+from roamcast.mss_station.config.grants import grant_command
 from roamcast.mss_station.config.keys import read_host_keys, recover
 from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -476,6 +478,7 @@ class Station:
                 self._kill,
                 state.store.load_item,
                 state.store.load_archived_items,
+                partial(grant_command, self._path, state.registry),
             ),
             spacing_per_host=int(group_setting(state.registry, "spacing-us")) if spacing is None else spacing,
         )

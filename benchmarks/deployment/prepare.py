@@ -29,6 +29,7 @@ from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import STATION_FILE, create_station, read_signing_key, read_station
 from roamcast.mss_station.system.ports import loopback_endpoint
 from roamcast.mss_station.testing import LocalStation
+from roamcast.mss_station.testing.group import COFOUNDER
 from roamcast.transport.identity.curve import generate
 
 STATIONS = 3
@@ -60,7 +61,7 @@ class _Group(CoreWorld):
         directory = self.workdir / f"s{slot}"
         hosts, stations = loopback_endpoint(2 * slot), loopback_endpoint(2 * slot + 1)  # `install` replaces them
         create_station(directory, id=directory.name, slot=slot, group=GROUP, hosts=hosts, stations=stations)
-        create_first_store(directory, self.wall, profile=OPEN_SIGNUP if slot == 1 else None)
+        create_first_store(directory, self.wall, profile=OPEN_SIGNUP if slot == 1 else COFOUNDER)
         return _open(directory)
 
     def _configure(self, entries: Sequence[Entry]) -> None:

@@ -18,12 +18,13 @@ from roamcast.middleware.lan_update.node import LanNode
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.rows import HostId
 from roamcast.mss_station.admin.credentials import Issued
+from roamcast.mss_station.config.profiles import TRUSTED
 from roamcast.mss_station.config.replicator import make_node
 from roamcast.mss_station.config.schema import HostRecord, host_key, host_value
 from roamcast.mss_station.config.settings import Plain
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.config.topic_schema import TopicRecord, topic_key, topic_value
+from roamcast.mss_station.config.topic_schema import TopicRecord, member_key, member_value, topic_key, topic_value
 from roamcast.mss_station.runtime.bootstrap import make_core, open_store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
@@ -108,6 +109,7 @@ class StationGroup:
             core.set_linked()
             for record in records:
                 node.put(host_key(record.name), host_value(record))
+                node.put(member_key(TRUSTED, record.name), member_value())
                 core.enrol(record.number, record.name)
             topics = self._add_topics(node, subscribed)
             states = [

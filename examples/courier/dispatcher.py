@@ -170,10 +170,10 @@ def prepare_group(admin: Admin, folder: Path) -> Path:
     """Create the dispatcher's host and topics if necessary, and return its credential in `folder`."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     credential = folder / "dispatcher.toml"
-    admin.hosts.enrol(DISPATCHER, out=credential)
+    admin.hosts.enrol(DISPATCHER, out=credential, groups=["backend"])  # all rights; a courier has only its grants
     admin.settings.set("presence", True)
     if all(topic.name != POSITIONS for topic in admin.topics.list()):
-        admin.topics.add(POSITIONS, receive=[DISPATCHER])  # couriers cannot follow each other
+        admin.topics.add(POSITIONS, send=["*"], receive=[DISPATCHER])  # couriers cannot follow each other
     return credential
 
 

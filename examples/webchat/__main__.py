@@ -36,7 +36,8 @@ def serve(port: int, cleanup: ExitStack) -> NoReturn:
     except (OSError, OverflowError) as error:
         raise CommandFailed(f"cannot listen on port {port} ({error}); choose another --port, or omit it") from None
     with interrupts.shielded():
-        group = cleanup.enter_context(LocalGroup(3, proxies=False, relay=True))
+        settings = {"may-broadcast": "*"}  # every visitor writes to all others
+        group = cleanup.enter_context(LocalGroup(3, settings=settings, proxies=False, relay=True))
         server.stations = Stations(group)
         threading.Thread(target=server.run, daemon=True).start()
         cleanup.callback(server.shutdown)

@@ -84,7 +84,10 @@ OVERDUE = 86_400 * SECOND
 """A message that arrives expired gets an expiry this far in the past, so that slower clocks agree."""
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
-UNKNOWN_OR_FORBIDDEN = b"no such topic, or no right to use it; an operator can check with `mss-station topics list`"
+UNKNOWN_OR_FORBIDDEN = (
+    b"no such topic, or no right to use it (settings/topic-default, or the topic's own list); an operator can check "
+    b"with `mss-station topics list`"
+)
 _RETAINED = Kind.RETAINED  # reading a member of an enum is slow
 
 _Content = tuple[Kind, int, bytes]
@@ -443,6 +446,10 @@ class Uplink:
         if needs_check and kind in REFUSAL_KINDS and self._awaits_configuration(session, frame):
             self.slowed.await_check(session, frame)
             return None
+        if kind in REFUSAL_KINDS and isinstance(frame, TopicData) and frame.kind is not Kind.UNSUB:
+            number = station.topics.number(frame.topic, station.numbers)
+            if (setting := station.topics.denied_by(number, host, is_sending=not is_subscribing)) is not None:
+                self.quotas.report(host, "refused", setting)
         return kind, addressee, body
 
     def _apply_quotas(
@@ -574,7 +581,8 @@ class Uplink:
             if frame.topic.startswith(PRESENCE_PREFIX) and not topics.may_receive(PRESENCE, host):
                 return Kind.NOSUB, number, b"no right to see presence (settings/may-see-presence)"
             if not known or not topics.may_receive(number, host):
-                reason = b"no right to receive" if known else _no_such_topic(frame.topic)
+                setting = topics.denied_by(number, host, is_sending=False)
+                reason = f"no right to receive ({setting})".encode() if known else _no_such_topic(frame.topic)
                 return Kind.NOSUB, number, UNKNOWN_OR_FORBIDDEN if topics.hides_names_from(host) else reason
             if not self.subscriptions.has_room(session.channel, number, self.station.settings.topics_max):
                 return Kind.NOSUB, number, f"limit of {self.station.settings.topics_max} topics a host".encode()
@@ -584,6 +592,8 @@ class Uplink:
                 return Kind.REFUSED, host, UNKNOWN_OR_FORBIDDEN
             why = "no right to send on" if known else "no such topic:"
             rule = ": a host sends only on its own topic of a family" if _is_foreign(number, host) else ""
+            if (setting := topics.denied_by(number, host, is_sending=True)) is not None:
+                rule = f" ({setting})"
             return Kind.REFUSED, host, f"{why} {frame.topic!r}{rule}".encode()
         cleared = frame.kind is Kind.RETAINED and not body_of(frame.body)
         return Kind.CLEAR if cleared else frame.kind, number, frame.body

@@ -219,9 +219,12 @@ class Live:
             return Kind.BROADCAST, 0, self._forbidden(session, None)
         if frame.is_topic:
             number = topics.number(frame.to, station.numbers)
-            known = topics.exists(number) and topics.may_send(number, session.host_id.number)
-            refusal = None if known else ("no-right", f"no topic {frame.to!r}, or no right to send")
-            return Kind.TOPIC, number, refusal
+            if topics.exists(number) and topics.may_send(number, session.host_id.number):
+                return Kind.TOPIC, number, None
+            if (setting := topics.denied_by(number, session.host_id.number, is_sending=True)) is not None:
+                self._quotas.report(session.host_id.number, "refused", setting)
+            reason = f"no topic {frame.to!r}, or no right to send (settings/topic-default, or the topic's own list)"
+            return Kind.TOPIC, number, ("no-right", reason)
         number = station.numbers.get(frame.to, 0)
         unknown = None if station.is_member(number) else ("unknown", not_a_member(frame.to))
         return Kind.MAIL, number, self._forbidden(session, number) or unknown

@@ -159,6 +159,16 @@ class Topics:
         topic = self._by_number.get(number) if number < FAMILIES_FROM else self._own_family(number, host)
         return topic is not None and (topic.send is None or host in topic.send)
 
+    def denied_by(self, number: int, host: int, *, is_sending: bool) -> str | None:
+        """Return the setting or list that keeps `host` from a topic, or None if no grant is needed or could help."""
+        if not self.exists(number) or (self.may_send if is_sending else self.may_receive)(number, host):
+            return None
+        if number >= PRESENCE:
+            return None if is_sending else "may-see-presence"
+        if is_sending and number >= FAMILIES_FROM and owner_of(number) != host:
+            return None
+        return f"topics/{self._names[wildcard_of(number) or number]}/{'send' if is_sending else 'receive'}"
+
     def _own_family(self, member: int, host: int) -> Topic | None:
         return self._by_number.get(wildcard_of(member)) if owner_of(member) == host else None
 

@@ -60,6 +60,8 @@ class Enrolment:
     """Remarks on names that differ only in case, host groups that a repeated call has not joined, and a single copy."""
     single_copy: bool = False
     """Whether the group keeps two copies, but no other station has confirmed the change yet."""
+    trusted: bool = False
+    """Whether `auto_trust` was given and applies, and the host is in the host group `trusted`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,9 +168,15 @@ class Hosts:
         return tuple(sorted((Waiting(**host) for host in found), key=lambda host: host.name))
 
     def enrol(
-        self, name: str, *, out: PathLike | None = None, public_key: str | None = None, groups: Iterable[str] = ()
+        self,
+        name: str,
+        *,
+        out: PathLike | None = None,
+        public_key: str | None = None,
+        groups: Iterable[str] = (),
+        auto_trust: bool = False,
     ) -> Enrolment:
-        """Add a host to the group.
+        """Add a host to the group. It has only the rights that are granted to it or to its host groups.
 
         With `out` or `public_key`, the call can be repeated after any error. With neither, the secret key exists only
         in the result; if that is lost, `rekey` issues another. Calls with the same `public_key` may run at several
@@ -184,6 +192,7 @@ class Hosts:
                 overwritten, and is reused if the same call wrote it.
             public_key: The key of a pair that the device generated (`roamcast.mh_agent.generate_keys`).
             groups: Host groups to add the host to, unless it is already enrolled. They are created if necessary.
+            auto_trust: Also add it to the host group `trusted` if the setting `auto-trust` is on, as the command does.
 
         Raises:
             NameTaken: A host of this name is enrolled with another key, or was revoked (`HostRevoked`).
@@ -214,14 +223,19 @@ class Hosts:
         else:
             issued = issuer.issue(name, public_key, slot)
         groups = [group.removeprefix(GROUP_PREFIX) for group in as_names(groups)]
-        request = {"command": "hosts enrol-many", "hosts": [{"name": name, "key": issued.public, "groups": groups}]}
+        row = {"name": name, "key": issued.public, "groups": groups}
+        request = {"command": "hosts enrol-many", "hosts": [row], "auto_trust": auto_trust}
         whole, station = self._register(issued, path, is_repeated, request, "be enrolled")
         (answer,) = whole["hosts"]
         warnings = case_warnings("host", name, answer["similar"]) + new_group_warnings([whole])
+        is_trusted = bool(whole["default_groups"])
         if not answer["new"]:
-            warnings += membership_warnings(self._path, {name: groups})
+            left_out = membership_warnings(self._path, {name: whole["default_groups"]})
+            warnings += membership_warnings(self._path, {name: groups}) + left_out
+            is_trusted = is_trusted and not left_out
         host = _host(HostRecord(**answer["host"]))  # another station's record may have won
-        return Enrolment(host, replace(issued, last=host.slot).text(), warnings + station.warnings, station.single_copy)
+        credential = replace(issued, last=host.slot).text()
+        return Enrolment(host, credential, warnings + station.warnings, station.single_copy, is_trusted)
 
     def enrol_many(
         self,

@@ -50,7 +50,7 @@ class Applied:
 
     changed: tuple[Difference, ...]
     backends: tuple[str, ...]
-    """The members of the trusted host group, which need not be enrolled yet."""
+    """The members of the host group backend, which need not be enrolled yet."""
     warnings: tuple[str, ...]
     single_copy: bool = False
 
@@ -81,7 +81,7 @@ def apply_profile(path: Path, profile: Profile, *, dry_run: bool = False) -> App
     topics = registry.topic_registry
     requests: list[Json] = []
     backends = topics.host_groups.members(BACKEND)
-    if BACKEND not in topics.host_groups:
+    if not backends:
         backends = (BACKEND,) if topics.is_unknown(BACKEND) else ()  # any user may have signed up under that name
         requests.append({"command": "groups add", "name": BACKEND, "hosts": backends})
     changes_default = any(each.name == "topic-default" for each in changed)

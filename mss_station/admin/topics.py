@@ -90,7 +90,7 @@ class Topics:
         return {name: TopicActivity(use["last_value"], use["subscribers"]) for name, use in topics.items()}
 
     def add(self, name: str, *, send: Iterable[str] | None = None, receive: Iterable[str] | None = None) -> Change:
-        """Create a topic. Without a list, `topic-default` applies (every host, unless set); an empty one allows none.
+        """Create a topic. Without a list, `topic-default` applies; an empty one allows none.
 
         A name such as `pos.<host>` creates a family: a topic `pos.NAME` for every present and future host, on which
         only that host can publish. Hosts subscribe to one of them, or to all with `pos.*`.

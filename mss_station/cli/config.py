@@ -77,7 +77,8 @@ def add_parsers(commands: Commands) -> None:
         delete,
         "Delete an entry.",
         "A setting returns to its default, and a permission to settings/topic-default. Host groups, and topics "
-        "without permission lists, can also be deleted.",
+        "without permission lists, can also be deleted. In a group that began closed, a setting whose default "
+        "gives every host a right cannot be deleted; set it to '*' instead.",
         example=example,
     )
     parser.add_argument("key", metavar="KEY", help=key_help)

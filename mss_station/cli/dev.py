@@ -81,7 +81,7 @@ def add_parsers(commands: Commands) -> None:
         action="extend",
         default=[],
         metavar="NAME",
-        help="Enrol these hosts, and write DIR/NAME.toml for each.",
+        help="Enrol these hosts, and write DIR/NAME.toml for each. Without --profile, they are trusted.",
     )
     parser.add_argument(
         "--topic",
@@ -214,7 +214,7 @@ def _compare_profile(directory: Path, profile: Profile | None, has_backend: bool
         names = ", ".join(each.name for each in different)
         warn([f"the existing station differs from the profile in {names}; to change that: {command}"])
     elif profile is None and has_backend and not development.is_restricted(directory):
-        warn([f"without a profile, every user's device can write to all others; to change that: {command}"])
+        warn([f"at this station, every user's device can write to all others; to change that: {command}"])
 
 
 def _already_running(options: argparse.Namespace, directory: Path) -> str:

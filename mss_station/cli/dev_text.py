@@ -11,7 +11,7 @@ from typing import Final
 
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.config.profiles import BACKEND
-from roamcast.mss_station.setup.development import is_restricted
+from roamcast.mss_station.setup.development import is_restricted, trusted_hosts
 from roamcast.mss_station.setup.development_backend import VARIABLES_FILE
 from roamcast.mss_station.system.files import read_station
 from roamcast.transport.plain_text import printable
@@ -26,7 +26,7 @@ def describe_station(directory: Path, named: Sequence[str], http: str | None, re
     lines = _table(_facts(directory, files, http, relay))
     has_variables = (directory / VARIABLES_FILE).exists()
     senders = list(files)
-    if BACKEND in files and (has_variables or is_restricted(directory)):
+    if BACKEND in files and (has_variables or (is_restricted(directory) and not trusted_hosts(directory))):
         senders.remove(BACKEND)
         recipient = BACKEND
     else:
@@ -84,6 +84,8 @@ def _facts(directory: Path, files: dict[str, Path], http: str | None, relay: str
         "Credentials": _some([file.name for file in files.values()]),
         "Topics": _some([topic.name for topic in Admin(directory).topics.list()]),
     }
+    if trusted := trusted_hosts(directory):
+        facts["Trusted"] = f"{_some(trusted)} (all rights, no quotas)"
     if relay is not None:
         facts["Relay"] = relay
     if http is not None:

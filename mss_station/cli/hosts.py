@@ -21,6 +21,7 @@ from roamcast.mss_station.cli.arguments import KEY_OPTION, RUNNING_STATION, Comm
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, counted, format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
+from roamcast.mss_station.config.profiles import TRUSTED
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import InvalidHosts, UsageError
 from roamcast.transport.plain_text import printable
@@ -29,6 +30,9 @@ from roamcast.transport.values import read_count, read_duration
 STANDARD_STREAM: Final = Path("-")
 TERMINAL_PROGRESS_S: Final = 0.2
 LOG_PROGRESS_S: Final = 2.0
+IS_TRUSTED: Final = (
+    f"it is in the host group {TRUSTED}, which has all rights and no quotas; for a user's device, enrol with --groups"
+)
 
 
 def add_parsers(commands: Commands) -> None:
@@ -138,12 +142,16 @@ def _add_enrolment_commands(group: Commands) -> None:
         enrol,
         "Add a host to the group and write its credential file.",
         "A name starts with a letter or digit, and is case-sensitive. If the command is interrupted or gets no answer, "
-        "run it again with the same arguments.",
+        "run it again with the same arguments.\n\n"
+        f"Without --groups, the host joins the host group {TRUSTED}, which has all rights and no quotas. That needs "
+        "settings/auto-trust, which is on in a new group unless it has the profile open-signup.",
         example="/var/lib/s1 ann --out ann.toml",
     )
     parser.add_argument("name", metavar="NAME", help="Name of the host: up to 64 letters, digits, '.', '_' or '-'.")
     _add_credential_arguments(parser)
-    parser.add_argument("--groups", default="", metavar="LIST", help="Comma-separated host groups to add the host to.")
+    parser.add_argument(
+        "--groups", metavar="LIST", help=f"Comma-separated host groups to add the host to, instead of {TRUSTED}."
+    )
 
     parser = add_command(
         _WithAlias(group, "enroll-many"),
@@ -157,7 +165,8 @@ def _add_enrolment_commands(group: Commands) -> None:
         "keeps the credentials that it has written. It recognises the hosts of an earlier run by those files. Any "
         "other name that is already enrolled is an error, because it may belong to another device.\n\n"
         "The command does not change the host groups of enrolled hosts, so it never undoes a `host-groups drop`. "
-        "It warns if such a host is missing from a host group that its row names.",
+        "It warns if such a host is missing from a host group that its row names. A host joins no other host group, "
+        f"so it is not {TRUSTED} unless its row says so.",
         example="/var/lib/s1 fleet.csv --out credentials",
     )
     parser.add_argument(
@@ -208,9 +217,13 @@ class _WithAlias:
 @reports_interrupt
 def enrol(options: argparse.Namespace) -> str:
     """Enrol a host at this station."""
-    hosts = Admin(options.dir).hosts
-    groups = split_names(options.groups)
-    enrolment = hosts.enrol(options.name, out=_out(options), public_key=options.public_key, groups=groups)
+    enrolment = Admin(options.dir).hosts.enrol(
+        options.name,
+        out=_out(options),
+        public_key=options.public_key,
+        groups=split_names(options.groups or ""),
+        auto_trust=options.groups is None,
+    )
     return _report(options, enrolment, f"host {options.name} enrolled")
 
 
@@ -231,12 +244,17 @@ def _report(options: argparse.Namespace, enrolment: Enrolment, headline: str) ->
     if options.json:
         record = {"name": host.name, "number": host.number, "key": host.public_key, "slot": host.slot}
         text = {"text": enrolment.credential} if out is None else {}
+        trust = {"trusted": enrolment.trusted} if "groups" in options else {}
         return json.dumps(
-            {"host": record, "credential": str(options.out), "single_copy": enrolment.single_copy, **text}
+            {"host": record, "credential": str(options.out), "single_copy": enrolment.single_copy, **trust, **text}
         )
     if out is None:
+        if enrolment.trusted:
+            print(f"{headline}; {IS_TRUSTED}", file=sys.stderr)
         return enrolment.credential.removesuffix("\n")
     report = f"{headline}; its credential is {out}"
+    if enrolment.trusted:
+        report += f"\n{IS_TRUSTED}"
     if options.public_key is not None:
         report += f'\nthe host must add its secret key to {out}: secret = "..." (see `mh-agent add-key`)'
     return report

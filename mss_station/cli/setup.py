@@ -19,7 +19,7 @@ from roamcast.mss_station.cli.changes import reports_interrupt
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import keys as rotation
 from roamcast.mss_station.config.own_record import wanted_record
-from roamcast.mss_station.config.profiles import PROFILES
+from roamcast.mss_station.config.profiles import PROFILES, STANDARD
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.services.invitations import VALID
@@ -130,7 +130,7 @@ def add_profile(parser: argparse.ArgumentParser) -> None:
         "--profile",
         type=choice_argument(tuple(PROFILES)),
         choices=tuple(PROFILES),
-        help=" ".join(["Start a new group with these settings.", *(each.about for each in PROFILES.values())]),
+        help=" ".join(["Settings of a new group.", *(each.about for each in (STANDARD, *PROFILES.values()))]),
     )
 
 

@@ -27,8 +27,8 @@ from roamcast.transport.values import choice_argument
 
 LISTS_EXPLAINED: Final = (
     "A permission list contains host names, host groups (@NAME), or '*' for all current and future hosts. "
-    "Lists only allow; there are no deny lists. Without a list, settings/topic-default applies, which is '*' unless "
-    "set. An unknown name takes effect once a host or group has that name."
+    "Lists only allow; there are no deny lists. Without a list, settings/topic-default applies, which in a new "
+    "group allows only backends and trusted hosts. An unknown name takes effect once a host or group has that name."
 )
 
 

@@ -1,4 +1,4 @@
-"""Profiles: named sets of settings. A group stores only the settings, so each can be changed afterwards."""
+"""Profiles: the sets of settings with which a group starts. It stores only the settings, so each can be changed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,13 @@ from typing import Final
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 
 BACKEND: Final = "backend"
-"""The host group that a profile trusts. It starts with a member of the same name, which reserves that name."""
+"""The host group of an application's backends, which has all rights and no quotas under every profile."""
+TRUSTED: Final = "trusted"
+"""The host group that has the same rights under `STANDARD`."""
+AUTO_TRUST: Final = "auto-trust"
+"""The setting that lets commands put hosts into `TRUSTED`. An older group may use that name for something else."""
+RIGHTS: Final = ("may-send-direct", "may-broadcast", "may-see-presence", "topic-default")
+"""The settings that give a right to every host while they have no entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,29 +29,42 @@ class Profile:
     """The values as `config set` takes them. They are written in this order, which never shuts the backend out."""
     for_new_groups: Mapping[str, str] = field(default_factory=dict)
     """Further values, which `config apply` leaves alone because an existing application may not expect them."""
+    host_groups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The host groups of a new group, with their members."""
 
 
-_BACKENDS: Final = GROUP_PREFIX + BACKEND
-
-OPEN_SIGNUP: Final = Profile(
-    "open-signup",
-    f"With open-signup, hosts reach only the host group {BACKEND} and the topics granted to them, under quotas, "
-    "and no host expires by the size of its backlog.",
-    {
-        "copies": "auto",
+def _closed(*host_groups: str) -> dict[str, str]:
+    """Return the permissions and quotas that apply to all hosts outside `host_groups`."""
+    privileged = " ".join(GROUP_PREFIX + name for name in host_groups)
+    return {
         "spool-bytes-max": "0",
-        "open-recipients": _BACKENDS,
-        "may-send-direct": _BACKENDS,
-        "may-broadcast": _BACKENDS,
-        "may-see-presence": _BACKENDS,
-        "topic-default": _BACKENDS,
-        "quota-exempt": _BACKENDS,
+        **dict.fromkeys(("open-recipients", *RIGHTS, "quota-exempt"), privileged),
         "sender-rate": "20",
         "sender-byte-rate": "64KiB",
         "sender-backlog-max": "8MiB",
         "retained-bytes-max": "256MiB",
-    },
-    {"recipient-backlog-max": "32MiB", "forget-after": "30d"},
+    }
+
+
+_RECIPIENT_QUOTA: Final = {"recipient-backlog-max": "32MiB"}
+
+STANDARD: Final = Profile(
+    "standard",
+    f"By default, hosts outside the host groups {TRUSTED} and {BACKEND} reach only the members of those and the topics "
+    f"granted to them, under quotas, and `hosts enrol` puts a host into {TRUSTED}.",
+    {AUTO_TRUST: "on", **_closed(BACKEND, TRUSTED)},
+    _RECIPIENT_QUOTA,
+    {BACKEND: (), TRUSTED: ()},  # a member's name would give its rights to whoever signs up under it
+)
+"""The profile of a new group for which none is chosen."""
+
+OPEN_SIGNUP: Final = Profile(
+    "open-signup",
+    f"With open-signup, only the host group {BACKEND} has all rights, and no command trusts a host unasked.",
+    {"copies": "auto", AUTO_TRUST: "off", **_closed(BACKEND)},
+    {**_RECIPIENT_QUOTA, "forget-after": "30d"},
+    {BACKEND: (BACKEND,)},  # no enrol token can take the name of another host group's member
 )
 
 PROFILES: Final = {profile.name: profile for profile in (OPEN_SIGNUP,)}
+"""The profiles that an operator can choose."""

@@ -240,6 +240,14 @@ SETTINGS: Final = {
             "limit.",
             KIB,
         ),
+        Setting(
+            "auto-trust",
+            Kind.WORD,
+            "Whether `dev --enrol`, `LocalGroup`, and `hosts enrol` without --groups put a new host into the host "
+            "group trusted.",
+            "off",
+            words=("off", "on"),
+        ),
         Setting("may-broadcast", Kind.HOSTS, "Hosts that may broadcast, durably or live.", "*"),
         Setting(
             "may-send-direct", Kind.HOSTS, "Hosts that may send direct messages, durable or live, to any host.", "*"

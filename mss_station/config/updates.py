@@ -15,6 +15,7 @@ from roamcast.mss_station.config.clusters import check_members
 from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_lists import NOBODY, read_hosts
 from roamcast.mss_station.config.host_updates import HostUpdates
+from roamcast.mss_station.config.profiles import AUTO_TRUST, RIGHTS
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS, WITHDRAWN, Plain, check_pairs, setting
 from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS, names_value, read_names
@@ -79,6 +80,10 @@ class Updates:
             if name not in WITHDRAWN:
                 setting(name)
             raise SchemaError(f"{key} is not set: nothing to delete")
+        if name in RIGHTS and self._registry.value(AUTO_TRUST) is not None:  # the group has begun closed
+            raise SchemaError(
+                f"without {key}, every host would have this right; set it to the hosts that need it, or to '*' for all"
+            )
         check_pairs({other: value for other, value in _set_values(self._registry).items() if other != name}, name)
         return self._put(key, None)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP
+from roamcast.mss_station.config.profiles import AUTO_TRUST, BACKEND, OPEN_SIGNUP, RIGHTS, STANDARD, Profile
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, RECEIVE, SEND, is_family
 from roamcast.mss_station.doctor.findings import Check, Finding, Group
 from roamcast.mss_station.setup.tokens import ApiToken
@@ -48,8 +48,11 @@ def check_containment(group: Group, tokens: Iterable[ApiToken]) -> Iterator[Find
     public = {EVERYBODY, *(GROUP_PREFIX + name for name in joinable)}
     if opened := [name for name in PERMISSIONS if public.intersection(group.lists[name])]:
         rights = "; ".join(f"{PERMISSIONS[name]} ({name})" for name in opened)
-        yield _finding(group, Check.OPEN_PERMISSIONS, f"Every user may {rights}.", opened, "open-recipients")
-    if group.lists["open-recipients"] == (GROUP_PREFIX + BACKEND,) and _lacks_backend(group):
+        text = f"Every user may {rights}."
+        if unset := [name for name in RIGHTS if group.registry.value(name) is None]:
+            text += f" No enrol token gets a new host name until these are set, if only to '*': {', '.join(unset)}."
+        yield _finding(group, Check.OPEN_PERMISSIONS, text, opened, "open-recipients")
+    if group.lists["open-recipients"] == _privileged(group) and _lacks_backend(group):
         text = f"No member of the host group {BACKEND} is enrolled, so users have no backend to write to. {NAME_IT}"
         yield Finding(Check.BACKEND, text, (_add_backend(group),))
     yield from _check_topics(group)
@@ -75,7 +78,7 @@ def _check_topics(group: Group) -> Iterator[Finding]:
             text = f"Every host may {' and '.join(opened)} on the topic {name}. Name the hosts that need it."
             if RECEIVE in opened:
                 text += " The other hosts' subscriptions end, and their waiting messages are discarded."
-            fix = (group.command("topics grant", name, each, GROUP_PREFIX + BACKEND, "--only") for each in opened)
+            fix = (group.command("topics grant", name, each, *_privileged(group), "--only") for each in opened)
             yield _sparing_backend(group, Finding(Check.OPEN_TOPIC, text, tuple(fix), name))
 
 
@@ -87,7 +90,7 @@ def _finding(group: Group, check: Check, text: str, settings: Sequence[str], exc
     if BACKEND not in group.registry.topic_registry.host_groups:
         return _sparing_backend(group, Finding(check, text, (group.command("config apply", OPEN_SIGNUP.name),)))
     first = [exception] if exception is not None and not group.lists[exception] else []
-    fix = (group.set_command(name, OPEN_SIGNUP.settings[name]) for name in (*first, *settings))
+    fix = (group.set_command(name, _profile(group).settings[name]) for name in (*first, *settings))
     return _sparing_backend(group, Finding(check, text, tuple(fix)))
 
 
@@ -100,10 +103,19 @@ def _sparing_backend(group: Group, finding: Finding) -> Finding:
 
 
 def _lacks_backend(group: Group) -> bool:
-    """Return whether hosts are enrolled, but none of them is in the profile's host group."""
-    registry = group.registry
-    members = registry.topic_registry.host_groups.members(BACKEND)
+    """Return whether hosts are enrolled, but none of them is in one of the profile's host groups."""
+    registry, groups = group.registry, group.registry.topic_registry.host_groups
+    members = (host for name in _profile(group).host_groups for host in groups.members(name))
     return registry.host_count() > 0 and not any(map(registry.named, members))
+
+
+def _profile(group: Group) -> Profile:
+    """Return the profile that the fixes follow. They must not shut out the hosts that commands have trusted."""
+    return STANDARD if group.values[AUTO_TRUST] == "on" else OPEN_SIGNUP
+
+
+def _privileged(group: Group) -> tuple[str, ...]:
+    return tuple(GROUP_PREFIX + name for name in _profile(group).host_groups)
 
 
 def _add_backend(group: Group) -> str:

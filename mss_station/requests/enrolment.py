@@ -8,6 +8,7 @@ from dataclasses import asdict
 from roamcast.middleware.errors import Error
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.host_updates import already_enrolled
+from roamcast.mss_station.config.profiles import AUTO_TRUST, TRUSTED
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import check_group
@@ -57,10 +58,14 @@ class Enroller:
     def _enrol_many(self, request: Json) -> Json:
         """Enrol hosts. The answer names the groups that this creates, each with those that differ only in case."""
         rows, registry = request["hosts"], self._registry
+        # The station decides, because a command could read the setting before a new station has received it.
+        by_default = [TRUSTED] if request.get("auto_trust") and registry.value(AUTO_TRUST) == "on" else []
+        rows = [row | {"groups": [*row.get("groups", ()), *by_default]} for row in rows]
         hosts = self._enrol(rows)
         named = (row.get("groups", ()) for row, host in zip(rows, hosts, strict=True) if host["new"])
         new = [group for groups in named for group in groups if group not in registry.topic_registry.host_groups]
-        return {"hosts": hosts, "new_groups": {group: registry.group_names.similar(group) for group in new}}
+        new_groups = {group: registry.group_names.similar(group) for group in new}
+        return {"hosts": hosts, "new_groups": new_groups, "default_groups": by_default}
 
     def _enrol(self, rows: Sequence[Json]) -> list[Json]:
         """Enrol all hosts or none.

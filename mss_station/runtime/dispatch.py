@@ -55,6 +55,7 @@ class Dispatcher:
     Args:
         load_item: Returns the payload of the stored message (slot, n), or None if the store has collected it.
         load_archived: Returns the payloads of several messages at once, as far as they are in the backlog.
+        grant_command: Returns the command that grants a right whose lack a notice reports, or None.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class Dispatcher:
         kill: KillPoint,
         load_item: Callable[[int, int], bytes | None],
         load_archived: Callable[[Sequence[MessageId]], Mapping[MessageId, bytes]] = lambda messages: {},
+        grant_command: Callable[[Notice], str | None] = lambda notice: None,
     ) -> None:
         self._hosts = hosts
         self._peers = peers
@@ -72,6 +74,7 @@ class Dispatcher:
         self._kill = kill
         self._load_item = load_item
         self._load_archived = load_archived
+        self._grant_command = grant_command
         self._loaded: dict[tuple[int, int], bytes | None] = {}
         """The payloads read in this tick. Many hosts may need the same message."""
         self._opened_at = self._wall = 0
@@ -129,7 +132,7 @@ class Dispatcher:
             self._kill.reached("after-send")
 
     def _notice(self, effect: Notice) -> None:
-        self._metrics.notice(effect)
+        self._metrics.notice(effect, self._grant_command(effect))
         if effect.event == "store-went-back":
             self.rollback_reason = HOST_EVIDENCE.format(**effect.fields) if "host" in effect.fields else REMEDY
 

@@ -13,7 +13,7 @@ from typing import Final
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import refresh_credential
 from roamcast.mss_station.config.host_updates import check_host, was_revoked
-from roamcast.mss_station.config.profiles import Profile
+from roamcast.mss_station.config.profiles import AUTO_TRUST, TRUSTED, Profile
 from roamcast.mss_station.config.topic_schema import EVERYBODY
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.setup.init import create_first_store
@@ -123,8 +123,15 @@ def announce_relay(directory: Path, port: int) -> str:
 
 
 def is_restricted(directory: Path) -> bool:
-    """Return whether only some hosts may send direct messages to all others, as under a profile."""
+    """Return whether only some hosts may send direct messages to all others."""
     return Admin(directory).settings.get("may-send-direct").text != EVERYBODY
+
+
+def trusted_hosts(directory: Path) -> tuple[str, ...]:
+    """Return the members of the host group into which `provide` puts hosts; none if it does not."""
+    admin = Admin(directory)
+    groups = admin.groups.list() if admin.settings.get(AUTO_TRUST).value == "on" else ()
+    return next((group.hosts for group in groups if group.name == TRUSTED), ())
 
 
 def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> list[str]:
@@ -140,7 +147,7 @@ def provide(directory: Path, hosts: Iterable[str], topics: Iterable[str]) -> lis
     for name in dict.fromkeys(hosts):
         file = credential_path(directory, name)
         if name not in known:
-            warnings += admin.hosts.enrol(name, out=file).warnings
+            warnings += admin.hosts.enrol(name, out=file, auto_trust=True).warnings
         elif known[name].revoked:
             warnings.append(str(was_revoked(name)))
         elif not file.exists():  # it may have been moved to a device, which a new key would lock out

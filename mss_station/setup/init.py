@@ -13,7 +13,7 @@ from roamcast.middleware.model.writes import PutView, Write
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.known_peers import contacts_of, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
-from roamcast.mss_station.config.profiles import BACKEND, Profile
+from roamcast.mss_station.config.profiles import STANDARD, Profile
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.config.signing import Signer
@@ -40,18 +40,17 @@ def signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: in
 def create_first_store(path: Path, wall: int, *, profile: Profile | None = None) -> None:
     """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
 
-    With `profile`, the group starts with its settings and host group.
+    The group starts with the settings and host groups of `profile`, which is `STANDARD` by default.
 
     Raises:
         KeyFileError: `path` is not a station directory.
         StoreError: The store already exists or cannot be created.
     """
     info = read_station(path).info
-    values: dict[str, bytes] = {}
-    if profile is not None:
-        values[group_key(BACKEND)] = names_value([BACKEND])
-        for name, text in {**profile.settings, **profile.for_new_groups}.items():
-            values[schema.setting_key(name)] = schema.setting_value(SETTINGS[name].read(text))
+    profile = profile or STANDARD
+    values = {group_key(name): names_value(members) for name, members in profile.host_groups.items()}
+    for name, text in {**profile.settings, **profile.for_new_groups}.items():
+        values[schema.setting_key(name)] = schema.setting_value(SETTINGS[name].read(text))
     entries = [own_entry(path, wall), *(signed_entry(path, info, key, value, wall) for key, value in values.items())]
     with DirectoryLock(path):
         Store.create(path, _identity(info))

@@ -78,11 +78,17 @@ class Metrics:
         """Return a log label for a channel. It hides the routing id, which a hostile client could reuse."""
         return f"channel {hashlib.blake2b(channel, digest_size=4, key=self._salt).hexdigest()}"
 
-    def notice(self, effect: Notice) -> None:
-        """Count a notice by its event, and log it with a rate limit on identical notices."""
+    def notice(self, effect: Notice, grant: str | None = None) -> None:
+        """Count a notice by its event, and log it with a rate limit on identical notices.
+
+        `grant` is the command that grants a right whose lack the notice reports. It is never shortened.
+        """
         self.count(f"notice.{effect.event}")
         fields = " ".join(f"{key}={value}"[:FIELD_CHARS_MAX] for key, value in effect.fields.items())
-        self.line(LEVELS[effect.level], effect.event, fields, fields, effect.fields)
+        text, named = fields, effect.fields
+        if grant is not None:
+            text, named = f"{fields}; to grant the right: {grant}", {**named, "grant": grant}
+        self.line(LEVELS[effect.level], effect.event, text, fields, named)
 
     def line(
         self, level: int, event: str, text: str, key: object = None, fields: Mapping[str, object] | None = None

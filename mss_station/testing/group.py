@@ -18,7 +18,9 @@ from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import relays_text
 from roamcast.mss_station.admin.entries import as_names
+from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.config.schema import LOGS
+from roamcast.mss_station.config.topic_schema import EVERYBODY
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.runtime.bootstrap import open_store
@@ -38,6 +40,7 @@ from roamcast.transport.sockets.file_limit import count_open_files, raise_file_l
 
 AGENT_FILES: Final = 48
 """The free descriptors that opening an agent requires. With its proxies it keeps about half as many."""
+COFOUNDER: Final = Profile("cofounder", "The station gets its settings from the first one, by `found_group`.", {})
 
 
 class LocalGroup:
@@ -58,7 +61,8 @@ class LocalGroup:
 
     Args:
         stations: The number of stations. Their ids are `s1`, `s2` and so on.
-        hosts: Hosts to enrol, at the stations in turn. `agent` and `credential` enrol others on demand.
+        hosts: Hosts to enrol, at the stations in turn. `agent` and `credential` enrol others on demand. All these
+            are trusted, unless `settings` turns `auto-trust` off. Those that `admin` enrols are not.
         topics: Topics that every host may use.
         settings: Values by name, as for `Admin.settings.set`. All others have the defaults of production.
         directory: A directory for the files, which is kept. By default they go into a temporary one.
@@ -126,13 +130,12 @@ class LocalGroup:
         return [LocalStation(self.directory, slot) for slot in range(1, count + 1)]
 
     def _found(self, topics: Sequence[str], settings: Mapping[str, Any]) -> None:
-        for station in self.stations:
-            station.create(self.name)
+        for index, station in enumerate(self.stations):
+            station.create(self.name, COFOUNDER if index else None)
         for name, value in settings.items():
             self.admin.settings.set(name, value)
-        everybody = "*" if "topic-default" in settings else None
         for topic in dict.fromkeys(topics):
-            self.admin.topics.add(topic, send=everybody, receive=everybody)
+            self.admin.topics.add(topic, send=EVERYBODY, receive=EVERYBODY)
         if len(self.stations) > 1:
             found_group([station.directory for station in self.stations])
 
@@ -225,12 +228,15 @@ class LocalGroup:
 
     # ---- hosts ----
 
-    def enrol(self, names: str | Iterable[str], station: str | None = None) -> None:
+    def enrol(
+        self, names: str | Iterable[str], station: str | None = None, *, groups: Iterable[str] | None = None
+    ) -> None:
         """Enrol one or many hosts, and wait as `sync` does.
 
         Args:
             names: The hosts' names.
             station: The station at which they first attach. By default the running stations take turns.
+            groups: Their host groups, instead of `trusted`. Use this for hosts with the rights of a user's device.
 
         Raises:
             UsageError: A name is invalid or taken.
@@ -238,10 +244,11 @@ class LocalGroup:
         self._check_open()
         places = self._preferred() if station is None else [self.station(station)]
         self.sync()  # a station that has just started enrols nobody until its peers have answered
+        joined = as_names(groups or ())
         for name, place in zip(as_names(names), itertools.cycle(places)):
             if any(name == each.id for each in self.stations):
                 raise UsageError(f"{name!r} is the id of a station; choose another name for the host")
-            text = self.route(place.admin.hosts.enrol(name).credential)
+            text = self.route(place.admin.hosts.enrol(name, groups=joined, auto_trust=groups is None).credential)
             file = self.directory / "hosts" / f"{name}.toml"
             write_new(file, text, 0o600)
             self.credentials[name] = file

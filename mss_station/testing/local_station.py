@@ -14,6 +14,7 @@ import tomli_w
 
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.setup.init import create_first_store
@@ -125,12 +126,12 @@ class LocalStation:
 
     # ---- for `LocalGroup`, and for Roamcast's own tests ----
 
-    def create(self, group: str) -> None:
+    def create(self, group: str, profile: Profile | None = None) -> None:
         """Create the directory, as `mss-station init` does."""
         create_station(
             self.directory, id=self.id, slot=self.slot, group=group, hosts=self.hosts, stations=self.stations
         )
-        create_first_store(self.directory, Clock().wall())
+        create_first_store(self.directory, Clock().wall(), profile=profile)
         self.write_routes()
 
     def write_routes(self) -> None:

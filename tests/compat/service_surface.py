@@ -128,6 +128,7 @@ def describe(group: Deployment) -> Surface:
         surface |= metrics_surface(request(port, "GET", "/metrics")[1])
     group.admin("host-groups add north riders phone-1")
     surface |= {line: _answer(api, *line.split(maxsplit=3)) for line in LATER_REQUESTS.strip().splitlines()}
+    group.admin("config set north settings/topic-default '*'")  # `config apply` warns of the topics that stay open
     return surface | run_script(group, "running", LATER_COMMANDS)
 
 

@@ -22,6 +22,7 @@ REMOVED_SPELLINGS = [
     *(f"mss-station groups {word}: removed" for word in ("add", "delete", "drop", "list", "set")),
     "mss-station dev: no longer has --t with a value",
     "mss-station dev: no longer has --t with several values",
+    *(f"mss-station hosts {word}: no longer has --groups is  by default" for word in ("enrol", "enroll")),
 ]
 REMOVED_OUTPUT = [
     *(f"settings: no longer has {name}" for name in ("lean-bodies", "publish-peers")),

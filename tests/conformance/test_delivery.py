@@ -128,8 +128,9 @@ def test_a_suspended_agent_holds_no_connection_and_queues_messages(scene):
 def test_a_sender_that_is_slowed_down_sends_nothing_twice(scene):
     peer, host = scene.peer(), scene.host()
     settings = scene.group.admin.settings
-    scene.callback(settings.set, "sender-byte-rate", "0B")
-    settings.set("sender-byte-rate", "200kB")
+    for name, value in (("sender-byte-rate", "200kB"), ("quota-exempt", "nobody")):
+        scene.callback(settings.set, name, settings.get(name).text)
+        settings.set(name, value)
     scene.group.sync()
     bodies = [text * 50_000 for text in texts("up", 0, 4)] + texts("up", 4, 8)
     host.reaches(host.send(peer, *bodies))

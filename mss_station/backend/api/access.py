@@ -16,6 +16,7 @@ from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.client import await_catch_up
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.profiles import OPEN_SIGNUP, RIGHTS
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import SETTINGS, host_lists
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, GROUPS, TOPICS, read_names
@@ -129,6 +130,22 @@ def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
         is_within = not exists and not any(name in names for names in lists)
     if not is_within and not (token.may and exists and admin.hosts.get(name).erased):
         raise Refusal("forbidden", f"the host name {name} is outside this token's groups: {_listed(token)}")
+
+
+def check_rights_decided(token: ApiToken, admin: Admin, name: str) -> None:
+    """Refuse an `enrol` token a new name while every host has a right that no operator has given to all."""
+
+    def undecided() -> list[str]:
+        return [setting.name for setting in admin.settings.list() if setting.name in RIGHTS and not setting.is_set]
+
+    # The search for a missing host waits for the station to catch up, which may bring the settings.
+    if token.scope is not Scope.ADMIN and undecided() and not _exists(admin, name) and (settings := undecided()):
+        raise Refusal(
+            "forbidden",
+            f"an enrol token gets no new host name while these settings are unset, and so give every host a right: "
+            f"{', '.join(settings)}. Close the group with `mss-station config apply DIR {OPEN_SIGNUP.name}`, or "
+            "confirm each with `mss-station config set DIR settings/NAME '*'`",
+        )
 
 
 def _exists(admin: Admin, name: str) -> bool:

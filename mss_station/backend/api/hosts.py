@@ -14,6 +14,7 @@ from roamcast.mss_station.backend.api.access import (
     check_groups,
     check_may_manage,
     check_own_key,
+    check_rights_decided,
     needs,
 )
 from roamcast.mss_station.backend.api.models import (
@@ -80,6 +81,7 @@ def enrol_host(new: NewHost, request: Request, token: Caller, admin: Station) ->
     check_own_key(token, new.public_key)
     check_groups(token, new.groups)
     check_may_manage(token, admin, new.name)
+    check_rights_decided(token, admin, new.name)
     try:
         return _enrolled(admin.hosts.enrol(new.name, public_key=new.public_key, groups=new.groups))
     except HostRevoked:

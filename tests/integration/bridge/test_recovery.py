@@ -198,7 +198,8 @@ def test_a_bridge_continues_with_a_new_key(backend):
 
 def test_messages_wait_for_a_backend_without_a_disk_or_a_process(database, tmp_path):
     """A dead standby and absent workers also cost no sender its quota."""
-    with LocalGroup(topics=["up.<host>"], settings={"sender-backlog-max": "1MiB"}) as group:
+    settings = {"sender-backlog-max": "1MiB", "sender-byte-rate": 0, "quota-exempt": "nobody"}
+    with LocalGroup(topics=["up.<host>"], settings=settings) as group:
         backend = Backend(group, database, tmp_path)
         with backend.cleanup:
             bridge, phone = backend.bridge("--subscribe", "up.*"), backend.phone()

@@ -114,7 +114,8 @@ def test_a_running_group_with_the_defaults_is_cured_and_a_low_file_limit_is_foun
         is_low = hard != resource.RLIM_INFINITY and hard < 2_048
         assert ("open-files" in doctor.checks()) == is_low
         doctor.options = ["--accept", "open-files"] if is_low else []  # only root could raise that limit
-        doctor.cure("open-permissions", "open-topic", "quotas", "backlog-expiry")
+        doctor.cure("open-topic")
+        assert group.admin.topics.get("news").send == ("@backend", "@trusted")
         doctor.options = []
         assert "not checked: open-files" not in doctor.run()[1]
         if not hasattr(resource, "prlimit"):
@@ -196,10 +197,28 @@ def test_each_loosened_setting_is_found_and_its_fix_keeps_the_others(doctor):
 
 
 def test_a_fix_does_not_shut_the_backend_out(doctor):
-    for name in ["may-send-direct", "open-recipients", "sender-rate", "quota-exempt"]:
+    for name in ["auto-trust", "may-send-direct", "open-recipients", "sender-rate", "quota-exempt"]:
         doctor.admin.settings.reset(name)
     doctor.cure("open-permissions", "quotas")
     assert {doctor.admin.settings.get(name).text for name in ["open-recipients", "quota-exempt"]} == {"@backend"}
+
+
+def test_an_open_group_of_an_earlier_release_is_cured(doctor):
+    doctor.admin.settings.reset("auto-trust")
+    for setting in doctor.admin.settings.list():
+        doctor.admin.settings.reset(setting.name)
+    doctor.admin.config.delete("groups/backend")
+    assert "No enrol token gets a new host name" in doctor.findings()[0]["text"]
+    doctor.run_fixes()
+    assert doctor.checks() == []
+
+
+def test_a_fix_does_not_shut_trusted_hosts_out(tmp_path, capsys):
+    with closing(LocalGroup(hosts=["office"], settings={"may-broadcast": "*"}, directory=tmp_path)) as group:
+        doctor = Doctor(group.admin.path, capsys)
+        doctor.options = ["--accept", "stations"]
+        doctor.cure("open-permissions")
+        assert group.admin.settings.get("may-broadcast").text == "@backend @trusted"
 
 
 def test_no_fix_restricts_a_group_with_hosts_until_its_backend_is_named(doctor):

@@ -123,7 +123,7 @@ def test_hosts_at_two_stations_use_topics_presence_and_live_messages(own_group):
         run_until(own_group, "mss-station topics list north", "weather nobody * ...")
         receipt = ada.broadcast(b"snow", topic="weather")
         assert receipt.wait(timeout=60) == "refused"
-        assert receipt.reason == "no right to send on 'weather'"
+        assert receipt.reason == "no right to send on 'weather' (topics/weather/send)"
 
 
 def test_hosts_continue_after_their_station_is_retired(own_group):

@@ -149,9 +149,9 @@ class Group:
         return self._home / name
 
     def enrol(self, name: str, at: str = "s1") -> Path:
-        """Enrol a host; returns its credential."""
+        """Enrol a host as `hosts enrol` does, and return its credential."""
         credential = self._home / f"{name}.toml"
-        Admin(self.path(at)).hosts.enrol(name, out=credential)
+        Admin(self.path(at)).hosts.enrol(name, out=credential, auto_trust=True)
         return credential
 
     def configure(self, setting: str, value: str, at: str = "s1") -> None:

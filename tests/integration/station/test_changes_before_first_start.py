@@ -32,7 +32,7 @@ def test_new_topics_and_members_spread_and_existing_topics_stay_as_they_are(tmp_
         s2 = group.join(s1)
         assert s2.has_joined(TIMEOUT_S)
         for topic in ("old-open", "old-closed", "again", "new"):
-            assert "unless the group already has" in s2.admin.topics.add(topic, receive=["ada"]).warnings[-1]
+            assert "unless the group already has" in s2.admin.topics.add(topic, send="*", receive=["ada"]).warnings[-1]
             s2.admin.topics.grant(topic, "receive", ["@team"])
         s2.admin.groups.add("staff", ["ada"])
         s2.admin.groups.set("team", ["bob"])
@@ -48,7 +48,7 @@ def test_new_topics_and_members_spread_and_existing_topics_stay_as_they_are(tmp_
         for station in (s1, s2):
             assert entries(station, "topics/old") == before
             assert [station.admin.topics.get(topic.name) for topic in added] == added
-            assert [each.hosts for each in station.admin.groups.list()] == [("ada", "phone"), ("bob",)]
+            assert [station.admin.groups.get(name).hosts for name in ("staff", "team")] == [("ada", "phone"), ("bob",)]
         assert "topic_not_added" in s2.output()
         phone.resume()
         assert events_before_the_end(backend, phone) == ["old-open", "old-closed"]

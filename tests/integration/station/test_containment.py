@@ -25,6 +25,7 @@ def test_a_flood_is_refused_and_destroys_no_other_mail(
     group.configure("spool-bytes-max", "1MB")
     group.configure("sender-backlog-max", "350 kB")
     group.configure("sender-byte-rate", "2MB")
+    group.configure("quota-exempt", "nobody")
     running = group.start("s1")
 
     def collect_often(engine: Any) -> None:
@@ -54,6 +55,7 @@ def test_permissions_follow_their_groups(make_group: Callable[[int], Any], until
     assert main(["host-groups", "set", str(group.path("s1")), "staff", "bob"]) == 0
     group.configure("may-broadcast", "@staff")
     group.configure("may-send-direct", "Nobody")
+    group.configure("open-recipients", "nobody")
     group.start("s1")
     with Agent(ada) as agent:
         refused = [agent.broadcast(b"all"), agent.send("bob", b"one")]

@@ -72,6 +72,7 @@ def test_forty_accounts_flood_a_station_with_four_times_the_budget_as_its_limit(
             together.wait(5 * TIMEOUT_S)
 
     settings = {"connection-memory-max": budget_mib * MIB, "sender-byte-rate": 0 if budget_mib == 512 else "64KiB"}
+    settings |= {"quota-exempt": "nobody", "sender-rate": 0, "sender-backlog-max": 0}
     with (
         LocalGroup(1, hosts=[*names, "bystander"], settings=settings, proxies=False) as group,
         ThreadPoolExecutor(ACCOUNTS) as pool,

@@ -35,7 +35,9 @@ def group(make_group: Callable[[int], Group], monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(guard_schedule, "GROWTH_BYTES", -1 << 40)
     group = make_group(1)
     group.configure("connection-memory-max", "32MiB")
-    group.configure("sender-byte-rate", "1GiB")
+    group.configure("quota-exempt", "nobody")
+    for name, value in (("sender-byte-rate", "1GiB"), ("sender-rate", "0"), ("sender-backlog-max", "0")):
+        group.configure(name, value)
     group.start("s1")
     return group
 

@@ -48,6 +48,7 @@ class Fleet:
         """Enrol all hosts, let them use the topic as one group, and wait until every station knows of that."""
         admin = Admin(self._cluster.stations[0].directory)
         admin.hosts.enrol_many(self._enrolled, self._cluster.directory / "hosts")
+        admin.groups.add("trusted", self._enrolled)
         admin.groups.set("fleet", self._enrolled)
         admin.topics.add(TOPIC, send=["@fleet"], receive=["@fleet"])
         for station in self._cluster.stations:

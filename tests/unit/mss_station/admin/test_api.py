@@ -83,15 +83,15 @@ def test_a_group_holds_more_than_one_list_can(admin: Admin, shell: Shell) -> Non
     admin.groups.set("crew", ["ann", names[0]])
     assert admin.groups.set("crew", names).keys == ("groups/crew",)
     assert list(admin.groups.get("crew").hosts) == admin.config.get("groups/crew").value == names
-    assert [entry.key for entry in admin.config.list("groups/")] == ["groups/crew"]
-    assert shell.station("host-groups list")[1].endswith(f"{names[19]} and 430 more\n")
+    assert [entry.key for entry in admin.config.list("groups/crew")] == ["groups/crew"]
+    assert f"{names[19]} and 430 more\n" in shell.station("host-groups list")[1]
     admin.config.set("groups/crew", f"bob, {names[7]}")
     assert admin.groups.get("crew").hosts == (names[7], "bob")
     admin.groups.drop("crew", names[7])
     admin.groups.add("crew", "cyd")
     assert admin.groups.get("crew").hosts == ("bob", "cyd")
     admin.config.delete("groups/crew")
-    assert admin.groups.list() == admin.config.list("groups/crew/") == ()
+    assert "crew" not in [group.name for group in admin.groups.list()] and admin.config.list("groups/crew/") == ()
 
 
 def test_a_command_reports_all_unknown_names_of_the_list_that_it_changes(admin: Admin, shell: Shell) -> None:
@@ -109,7 +109,7 @@ def test_a_command_reports_all_unknown_names_of_the_list_that_it_changes(admin: 
 
 
 def test_names_that_differ_only_in_case_get_a_warning(shell: Shell) -> None:
-    for line in ("hosts enroll {} --out -", "topics add {}", "host-groups set {}"):
+    for line in ("hosts enroll {} --groups crew --out -", "topics add {}", "host-groups set {}"):
         assert shell.station(line.format("ada"))[::2] == (0, "")
         code, _, errors = shell.station(line.format("Ada"))
         assert code == 0 and errors.startswith("warning: ") and "'ada'" in errors

@@ -59,7 +59,8 @@ def test_the_command_enrols_a_table_and_can_be_repeated(
     assert enrolled_keys(admin) == {"ann": read_credential(out / "ann.toml").keys.public, "bob": key}
     assert "secret" not in (out / "bob.toml").read_text()
     assert [path.stat().st_mode & 0o777 for path in (out, *out.iterdir())] == [0o700, 0o600, 0o600]
-    assert {group.name: group.hosts for group in admin.groups.list()} == {"crew": ("ann", "bob"), "night": ("bob",)}
+    groups = {group.name: group.hosts for group in admin.groups.list()}
+    assert groups == {"backend": (), "crew": ("ann", "bob"), "night": ("bob",), "trusted": ()}
     (out / "bob.toml").unlink()  # it holds no secret, so it can be written again
     assert main([*command, "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -81,7 +82,8 @@ def test_a_repeated_enrolment_restores_no_membership(admin: Admin, out: Path) ->
     admin.groups.delete("night")
     crew, night = admin.hosts.enrol_many(hosts, out, skip_enrolled=True).warnings
     assert crew == warning and "group night: ann, bob, cyd;" in night
-    assert {group.name: group.hosts for group in admin.groups.list()} == {"crew": ("bob", "cyd")}
+    groups = {group.name: group.hosts for group in admin.groups.list()}
+    assert groups == {"backend": (), "crew": ("bob", "cyd"), "trusted": ()}
 
 
 def test_every_bad_row_is_named_before_anything_changes(admin: Admin, out: Path) -> None:

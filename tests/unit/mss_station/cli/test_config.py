@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -66,7 +67,7 @@ def test_a_new_group_knows_its_first_station(operator: Operator) -> None:
     (station,) = operator.json("stations list")
     assert (station["id"], station["slot"], station["state"], station["own"]) == ("s1", 1, "active", True)
     assert "s1" in operator.output("stations list") and "this station" in operator.output("stations list")
-    (entry,) = operator.json("config list")
+    (entry,) = operator.json("config list", "stations/")
     assert (entry["key"], entry["by"]) == ("stations/s1", "s1")
 
 
@@ -76,7 +77,7 @@ def test_a_setting_is_set_shown_and_reset(operator: Operator) -> None:
     assert text == f"{AWAY} is 14d\ntakes effect at each station as soon as it arrives there\n"
     assert operator.output("config get", AWAY) == "14d\n"
     assert operator.json("config get", AWAY)["value"] == 14 * DAY
-    assert f"{AWAY}  14d" in operator.output("config list", "settings/")
+    assert f"\n{AWAY} 14d " in re.sub(" +", " ", operator.output("config list", "settings/"))
     assert "it replaces 14d, written at s1 on " in operator.output("config set", AWAY, "7d")
     text = operator.output("config delete", AWAY)
     assert text.startswith(f"{AWAY} is reset to 30d\nit replaces 7d, written at s1 on ")
@@ -286,7 +287,7 @@ def test_status_rejects_a_directory_without_a_station(tmp_path: Path, capsys: py
 
 def test_a_directory_may_have_any_name(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     operator = Operator(tmp_path / "\udcff ?%#", capsys)
-    assert operator.json("config list")[0]["key"] == "stations/s1"
+    assert operator.json("config list")[-1]["key"] == "stations/s1"
     shown = str(operator.path).replace("\udcff", "\\udcff")
     expected = f"no station runs on {shown}: stopped; start it with: mss-station run '{shown}'\n"
     assert operator.run("status")[:2] == (3, expected)

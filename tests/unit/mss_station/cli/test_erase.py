@@ -28,7 +28,7 @@ def test_an_erased_host_leaves_all_lists_and_a_repetition_changes_nothing(operat
         admin.hosts.revoke("ann")
         assert not admin.hosts.get("ann").erased
     assert operator.json("hosts erase ann") == {"erased": "ann", "single_copy": False}
-    assert [group.hosts for group in admin.groups.list()] == [("bob",), ("bob",)]
+    assert [admin.groups.get(name).hosts for name in ("added", "listed", "trusted")] == [("bob",)] * 3
     assert operator.permitted("news", "send") == (), "an emptied list allows nobody"
     assert operator.permitted("news", "receive") == ("@added",)
     assert [(host.revoked, host.erased) for host in admin.hosts.page()] == [(True, True), (False, False)]

@@ -38,7 +38,7 @@ def test_a_dry_run_and_a_repetition_write_nothing(operator):
     before = read_lan(operator.path).entries
     planned = operator.json(APPLY, "--dry-run")["changed"]
     assert read_lan(operator.path).entries == before
-    assert {"name": "may-broadcast", "present": "*", "wanted": "@backend"} in planned
+    assert {"name": "may-broadcast", "present": "@backend @trusted", "wanted": "@backend"} in planned
     assert operator.json(APPLY)["changed"] == planned
     after = read_lan(operator.path).entries
     assert operator.output(APPLY).startswith("no setting differs\nbackends: bob\n")
@@ -49,10 +49,11 @@ def test_a_user_who_signed_up_as_backend_gains_no_rights(operator):
     Admin(operator.path).hosts.enrol("backend")
     code, _, errors = operator.run(APPLY)
     assert code == 0 and "if it is yours" in errors
-    assert operator.json("host-groups list") == {"backend": []}
+    assert operator.json("host-groups list")["backend"] == []
 
 
 def test_existing_topics_keep_their_receivers_and_are_reported(operator):
+    operator.output("config set settings/topic-default *")
     operator.output("host-groups add backend bob")
     for topic in ("old", "chat --send * --receive ann", "private --send ann --receive ann"):
         operator.output(f"topics add {topic}")

@@ -26,7 +26,7 @@ def test_a_topic_is_created_listed_and_removed(operator: Operator) -> None:
     assert text.splitlines() == [
         "topic weather is created",
         "may send on weather: @crew, ann",
-        "may receive on weather: *",
+        "may receive on weather: @backend, @trusted",
         "no such host or group yet: @crew",
         ARRIVES.strip(),
     ]
@@ -70,7 +70,8 @@ def test_a_recreated_topic_does_not_inherit_a_leftover_list(operator: Operator) 
     operator.put(PutEntry(left))
     assert "topics/news/send" in operator.held()
     operator.output("topics add news")
-    assert list(operator.held()) == ["topics/news"] and operator.permitted("news", "send") is None
+    assert "topics/news/send" not in operator.held()
+    assert operator.permitted("news", "send") == ("@backend", "@trusted")
 
 
 def test_granting_and_revoking_on_a_list(operator: Operator) -> None:
@@ -89,6 +90,7 @@ def test_granting_and_revoking_on_a_list(operator: Operator) -> None:
 
 
 def test_restricting_an_open_topic_requires_only(operator: Operator) -> None:
+    operator.output("config set settings/topic-default *")
     operator.output("topics add news")
     text = operator.refused("topics grant news receive ann")
     assert "every host may already receive on 'news'; use --only to allow only ann" in text
@@ -174,6 +176,8 @@ def test_topics_are_bounded(operator: Operator, monkeypatch: pytest.MonkeyPatch)
 
 
 def test_a_group_is_set_changed_listed_and_deleted(operator: Operator) -> None:
+    for name in ("backend", "trusted"):
+        operator.output("host-groups delete", name)
     assert operator.output("host-groups list") == "no groups\n"
     text = operator.output("host-groups set crew ann zoe")
     assert text == f"hosts of group crew: ann, zoe\nno such host or group yet: zoe\n{ARRIVES}"
@@ -209,8 +213,8 @@ def test_permissions_and_groups_are_configuration_entries(operator: Operator) ->
     assert operator.output("config get topics/news/receive") == "nobody\n"
     operator.output("config set groups/crew", "ann, bob")
     assert operator.output("config get groups/crew") == "ann, bob\n"
-    listed = operator.output("config list")
-    assert "topics/news/receive  nobody" in listed and "groups/crew          ann, bob" in listed
+    listed = " ".join(operator.output("config list").split())
+    assert "topics/news/receive nobody" in listed and "groups/crew ann, bob" in listed
     assert operator.permitted("news", "receive") == () and operator.permitted("news", "send") == ("ann",)
     assert "has permission lists; use `mss-station topics remove" in operator.refused("config delete topics/news")
     for permission in topic_schema.PERMISSIONS:
@@ -276,11 +280,11 @@ def test_an_undecodable_list_can_be_replaced_and_is_removed_with_its_topic(opera
     assert operator.permitted("news", "send") == ("bob",)
     operator.put(PutEntry(Entry("topics/news", Version(LATE, 0, "s2", 5), b"\xff", None, bytes(64))))
     operator.output("topics remove news")
-    assert operator.held() == {}
+    assert not [key for key in operator.held() if key.startswith("topics/")]
 
 
 def test_a_family_is_managed_like_one_topic(operator: Operator) -> None:
-    assert "only the host NAME sends on pos.NAME" in operator.output("topics add pos.<host> --receive ann")
+    assert "only the host NAME sends on pos.NAME" in operator.output("topics add pos.<host> --send * --receive ann")
     operator.output("topics grant pos.<host> receive bob")
     assert operator.json("topics list") == [{"name": "pos.<host>", "send": None, "receive": ["ann", "bob"]}]
     assert "already exists, as a host's topic in the family" in operator.refused("topics add pos.ann")

@@ -37,7 +37,7 @@ def drafts_after_a_start(operator):
 def test_no_entry_of_a_topic_remains_that_could_reach_a_peer(joined):
     change(joined, "topics add dropped")
     change(joined, "topics remove dropped")
-    written = joined.held()
+    written = {key: value for key, value in joined.held().items() if key.startswith("topics/")}
     assert drafts_after_a_start(joined) == written
     with open_store(joined.path, read_station(joined.path)) as opened:
         assert [key for key in opened.image.lan.entries if key.startswith("topics/")] == []

@@ -22,10 +22,12 @@ def station(path: Path, id: str, slot: int) -> StationConfig:
     return create_station(path, id=id, slot=slot, group="g", hosts=f"tcp://{id}:1", stations=f"tcp://{id}:2")
 
 
-def test_a_first_station_has_only_its_own_record(tmp_path: Path) -> None:
+def test_a_first_station_knows_only_itself(tmp_path: Path) -> None:
     config = station(tmp_path, "s1", 1)
     create_first_store(tmp_path, WALL)
-    assert list(read_lan(tmp_path).entries) == ["stations/s1"]
+    assert [key for key in read_lan(tmp_path).entries if not key.startswith(("settings/", "groups/"))] == [
+        "stations/s1"
+    ]
     with DirectoryLock(tmp_path), open_store(tmp_path, config) as opened:
         assert opened.image.view is None and opened.registry.own_record() is not None
     with pytest.raises(StoreExists):
