@@ -298,7 +298,7 @@ KINDS: dict[str, Kind] = {
         "Discarded",
         "Messages waited for a host when it expired, left or was revoked or erased, or changed its device.",
         "The senders are not told. The table `warehouse/discards` lists the messages. If hosts expire too soon, raise "
-        "`away-max` or `spool-bytes-max`.",
+        "`away-max`.",
     ),
     "discontinuity": Kind(
         "Notified of a gap", "A host was notified, for a valid reason, that messages were discarded.", _NOTE, SESSION

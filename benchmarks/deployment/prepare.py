@@ -51,7 +51,7 @@ class _Group(CoreWorld):
 
     def __init__(self, directory: Path) -> None:
         self.wall = Clock().wall() - DAY  # the cores' clock runs fast, and must not pass the real one
-        super().__init__(directory, STATIONS, spool_bytes_max=0)
+        super().__init__(directory, STATIONS)
         first = directory / "s1"
         users = signed_entry(first, read_station(first).info, group_key(HOST_GROUP), names_value([]), self.wall)
         founding = [entry for slot in self.slots for entry in read_lan(directory / f"s{slot}").entries.values()]

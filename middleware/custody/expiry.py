@@ -1,14 +1,15 @@
 """The end of a host's backlog or membership: by expiry, leaving, revocation or a newer incarnation.
 
-A host expires when a message has waited for it during too long an absence, or when its backlog exceeds
-`spool_bytes_max`. An ephemeral host expires even if nothing waits. The station of its last session decides that, and
-publishes it in a PROGRESS entry. From then on no station keeps anything for the host, and direct messages to it are
-refused. If it returns, it continues from the end of the log after a reported gap.
+A host expires when a message has waited for it for `away_max`, and it has been absent or has acknowledged nothing for
+as long. An ephemeral host expires even if nothing waits. The size of a backlog is never a cause. The station of the
+host's last session decides, and publishes that in a PROGRESS entry; an operator can do so at any station. From then on
+no station keeps anything for the host, and direct messages to it are refused. If it returns, it continues from the end
+of the log after a reported gap.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
@@ -18,14 +19,17 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
 from roamcast.middleware.model.host_frames import NoSession, Refused, Replaced
 from roamcast.middleware.model.host_state import HostProgress, HostState
-from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot
+from roamcast.middleware.model.rows import HostId, Kind, Vector, covers, enrolling_slot
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import HostEntry, PutHost
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import backlog_size, from_acknowledged, pending_entries
+from roamcast.middleware.state.stream import acked_vector, backlog_size, from_acknowledged, pending_entries
 
 RELEASED = "its station was lost and released"
-"""The only cause of an expiry that depends on no limit."""
+"""The only cause of an expiry that a sweep finds, and that depends on no limit."""
+FIRST_ACK_WITHIN = 60 * SECOND
+"""The time that a new session has for its first acknowledgement, however long the host has acknowledged nothing."""
 HOST_COST = 5
 EXPIRY_COST = 100
 """The costs of checking and of expiring a host, in the units of `custody.retention`."""
@@ -60,10 +64,10 @@ class Expiry:
 
     # ---- expiry ----
 
-    def sweep(self, grown: Iterable[int]) -> Iterator[int]:
+    def sweep(self) -> Iterator[int]:
         """Expire the hosts that have exceeded a limit, and delete obsolete records. Yield the cost of each step.
 
-        In a large fleet, a sweep checks a share of the hosts, and the hosts `grown`, whose own backlog has grown.
+        In a large fleet, a sweep checks a share of the hosts.
         """
         station = self.station
         fifo = station.fifo
@@ -73,7 +77,7 @@ class Expiry:
         previous_at, self._swept_at = self._swept_at, station.now
         self._view = station.view
         self._known = tuple(fifo.known) if all_live else None
-        for host in self.scan.visit(station.registry.states, grown):
+        for host in self.scan.visit(station.registry.states, ()):
             state = station.registry.states[host]
             # Suppose that this station is frozen for longer than `away_max`, while one of its hosts attaches elsewhere.
             # When it continues, old heartbeats in its sockets make all peers look live and up to date. Without the
@@ -174,12 +178,26 @@ class Expiry:
             return None
         if self._away_too_long(record) and (record.ephemeral or self._has_waited_too_long(record)):
             return "it has been away too long"
-        if self._sessions.subscriptions.unexplained.pauses(record.host_id.number):  # it cannot read its backlog
-            return None
-        limit = station.settings.spool_bytes_max
-        if limit and record.spool_bytes + station.queues.bytes > limit and backlog_size(station, record)[1] > limit:
-            return "its backlog exceeds settings/spool-bytes-max"
+        # The floor is what holds the queues. A session may begin beyond it, after unacknowledged messages.
+        if self._has_stopped_reading(record) and self._has_waited_too_long(Record(record.host_id, 0)):
+            return "it has acknowledged nothing for too long"
         return None
+
+    def _has_stopped_reading(self, record: Record) -> bool:
+        """Return whether the host has made no progress for `away_max`, although it has attached since."""
+        station, host = self.station, record.host_id.number
+        state, settings = station.registry.state(host), station.settings
+        if not state.read_at or station.wall - state.read_at < settings.away_max or not self._is_clock_settled():
+            return False
+        # The floor shows no progress within a spool, and none that has yet to be published.
+        if record.spool or record.session_epoch > state.epoch or not covers(state.floor, acked_vector(station, record)):
+            return False
+        if record.channel is not None and station.wall - state.since < min(FIRST_ACK_WITHIN, settings.away_max):
+            return False
+        return not self._sessions.subscriptions.unexplained.pauses(host)  # a paused host cannot read
+
+    def _is_clock_settled(self) -> bool:
+        return self.station.now - self.station.clock_jumped_at >= self.station.settings.clock_settle
 
     def _has_waited_too_long(self, record: Record) -> bool:
         """Return whether the host's oldest pending message is older than `away_max`."""
@@ -200,8 +218,9 @@ class Expiry:
             return False
         if record.ephemeral and station.now - record.away_from >= settings.ephemeral_away_max:
             return True
-        is_settled = station.now - station.clock_jumped_at >= settings.clock_settle
-        return is_settled and record.away_since > 0 and station.wall - record.away_since >= settings.away_max
+        return (
+            record.away_since > 0 and station.wall - record.away_since >= settings.away_max and self._is_clock_settled()
+        )
 
     def expire(self, state: HostState, cause: str) -> None:
         """Publish that a host's backlog is discarded. Its records end when the entry is delivered."""

@@ -6,7 +6,7 @@ A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) en
 2. Compute which settled entries no host needs (`custody.retention_limits`).
 3. Take the oldest entries out of the message table. One that is still needed moves to the backlog once it is
    `spool_grace` old; until then it stays, together with all later ones.
-4. Trim the backlog's queues.
+4. Trim the backlog's queues, and find out who holds those that are full (`custody.holders`).
 5. Expire the hosts that have exceeded a limit.
 
 A collection is a generator that yields the cost of each step. A tick runs steps until it has used `TICK_BUDGET`, so no
@@ -23,6 +23,7 @@ from functools import partial
 
 from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.floors import FloorCache
+from roamcast.middleware.custody.holders import FullQueues
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.retention_limits import RetentionLimits
 from roamcast.middleware.custody.round_robin import RoundRobinScan
@@ -31,6 +32,7 @@ from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
 from roamcast.middleware.model.rows import STATION_KINDS, Row, Vector
 from roamcast.middleware.model.writes import DropDuplicates, DropRows, Write
+from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.refusals import note_deleted
 from roamcast.middleware.state.station import StationState
 
@@ -52,13 +54,20 @@ class Retention:
     """The collections of one station."""
 
     def __init__(
-        self, station: StationState, progress: ProgressPublisher, watermark: Watermark, expiry: Expiry, bodies: Bodies
+        self,
+        station: StationState,
+        progress: ProgressPublisher,
+        watermark: Watermark,
+        expiry: Expiry,
+        bodies: Bodies,
+        quotas: Quotas,
     ) -> None:
         self.station = station
         self._progress = progress
         self._watermark = watermark
         self._expiry = expiry
         self._bodies = bodies
+        self.full_queues = FullQueues(station, quotas, watermark)
         self._floors = FloorCache()
         self._scan = RoundRobinScan()
         self._grown: dict[int, None] = {}
@@ -131,12 +140,13 @@ class Retention:
             yield from limits.compute(self._floors)
             while self._evict(limits):
                 yield TICK_BUDGET
-            yield from self._trim(limits, changed)
+            grown, self._grown = self._grown, {}
+            yield from self._trim(limits, changed | grown)
+            yield from self.full_queues.review(limits, grown)
             yield from self._forget_duplicates()
             if station.lost_bodies:
                 self._bodies.prune_lost()
-        grown, self._grown = self._grown, {}
-        yield from self._expiry.sweep(grown)
+        yield from self._expiry.sweep()
 
     # ---- the message table ----
 
@@ -212,6 +222,7 @@ class Retention:
                 if limits.is_needed(first, audience):
                     yield from limits.check_aliases(first, audience)
                 if limits.is_needed(first, audience):
+                    queues[audience].is_unread = limits.is_unread(first, audience)
                     break
                 self._scan.found_work()
                 yield self._trim_head(limits, audience)

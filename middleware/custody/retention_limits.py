@@ -6,7 +6,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 from itertools import chain, islice
 
 from roamcast.middleware.custody.floors import FloorCache, lowest
-from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogMessage
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, BacklogMessage
 from roamcast.middleware.model.host_state import Change, HostState
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, MessageId, Row, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.station import StationState
@@ -93,6 +93,31 @@ class RetentionLimits:
             return row.position in self._change_positions(state)
         return self._needs(state, row)
 
+    def is_settled(self, row: Row) -> bool:
+        """Return whether no station needs the delivered entry `row`."""
+        return row.n <= entry(self._settled, row.slot)
+
+    def is_unread(self, row: Row, audience: int) -> bool:
+        """Return whether `row`, which `is_needed`, is known to be needed by a host, and not only by a station."""
+        state = self._active_state(-audience) if audience < NOBODY else None
+        return self.is_settled(row) or (state is not None and self._needs(state, row))
+
+    def readers_without(self, stored: BacklogEntry) -> Generator[int, None, list[HostState]]:
+        """Return the states of the hosts for which an entry of the backlog is kept. Yield the cost of each step."""
+        readers = []
+        for states in self._steps(self._audience(stored.audience)):
+            readers += [state for state in states if self._needs(state, stored.row)]
+            yield len(states)
+        return readers
+
+    def _audience(self, audience: int) -> Iterable[int]:
+        """Return the hosts of an audience, as far as their subscriptions are known."""
+        registry = self._station.registry
+        if audience <= EVERYBODY:
+            return registry.states if audience == EVERYBODY else (-audience,)
+        on_topic = (registry.subscribers.get(topic, ()) for topic in (audience, wildcard_of(audience)))
+        return dict.fromkeys(chain.from_iterable(on_topic))
+
     def _needs(self, state: HostState, row: Row | BacklogMessage) -> bool:
         """Return whether a host in the audience of the message `row` needs it.
 
@@ -125,10 +150,7 @@ class RetentionLimits:
             return
         if audience != EVERYBODY and not duplicates.covers(self._any_topic, row):
             return
-        subscribers = station.registry.subscribers
-        on_topic = chain(subscribers.get(audience, ()), subscribers.get(wildcard_of(audience), ()))
-        hosts = station.registry.states if audience == EVERYBODY else on_topic
-        for states in self._steps(hosts):
+        for states in self._steps(self._audience(audience)):
             is_covered = not any(self._needs(state, row) for state in states)
             yield len(states)
             if not is_covered:

@@ -18,10 +18,10 @@ from itertools import count
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Data, Leave, Progress, TopicData, Wait
-from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, Kind
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.middleware.state.backpressure import CATCHING_UP
-from roamcast.middleware.state.quotas import BURST, HELD, HOLD, Quotas
+from roamcast.middleware.state.quotas import DISK_ROOM, HELD, HOLD, Quotas
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
 
@@ -50,7 +50,7 @@ class _Queue:
     next_number: int
     """The sequence number that the next queued message must have."""
     setting: str
-    """The setting that causes the delay, `HOLD` or `CHECK`."""
+    """The setting that causes the delay, `HOLD`, `DISK_ROOM` or `CHECK`."""
     answered_at: int
     """The monotonic time of the last frame that showed the host that its messages make progress."""
     messages: deque[Data | TopicData] = field(default_factory=deque)
@@ -109,7 +109,7 @@ class SlowedSenders:
             queue = _Queue(session, frame.number, setting, station.now)
             self.queues[session.channel] = queue
             self._quotas.report(session.host_id.number, "slowed", setting)
-            self._schedule(queue, self._quotas.refilled_at(session.host_id.number) - BURST + 1)
+            self._schedule(queue, self._quotas.allowed_at(session.host_id.number))
         size = len(frame.body) + MESSAGE_OVERHEAD
         has_room = queue.size + size <= SESSION_BYTES_MAX and self.size + size <= STATION_BYTES_MAX
         if frame.number == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
@@ -197,19 +197,20 @@ class SlowedSenders:
         """Schedule the queue's next turn, or end it."""
         station = self.station
         session = queue.session
-        refilled_at = self._quotas.refilled_at(session.host_id.number)
-        # A whole outbox is requested only when a whole burst of it can be accepted.
-        if queue.messages or (queue.has_overflowed and refilled_at > station.now):
+        allowed_at = self._quotas.allowed_at(session.host_id.number)
+        # A whole outbox is requested only when a second's worth of it can be accepted.
+        due = allowed_at if queue.messages else allowed_at - 1 + min(SECOND, station.settings.sender_burst)
+        if queue.messages or (queue.has_overflowed and due > station.now):
             if queue.setting != CHECK:
                 self._quotas.report(session.host_id.number, "slowed", queue.setting)
             if station.now - queue.answered_at >= KEEPALIVE:
                 queue.answered_at = station.now
                 station.send_to_host(session.channel, Progress())
-            self._schedule(queue, refilled_at - BURST + 1 if queue.messages else refilled_at)
+            self._schedule(queue, due)
             return
         self._end(queue)
         if queue.has_overflowed:  # an agent that is leaving times out after its last UACK, and repeats its LEAVE
-            reasons = {HOLD: HELD, CHECK: CATCHING_UP}
+            reasons = {HOLD: HELD, CHECK: CATCHING_UP, DISK_ROOM: "the station's disk has little room for this queue"}
             reason = reasons.get(queue.setting, f"this host is slowed down by settings/{queue.setting}")
             station.send_to_host(session.channel, Wait(reason, 0, 0))
             self._acknowledge(session)
@@ -230,10 +231,10 @@ class SlowedSenders:
         heappush(self._turns, (due, queue.turn, queue))
 
     def _cause_of_delay(self, session: HostSession, frame: Data | TopicData) -> str | None:
-        kind = frame.kind if isinstance(frame, TopicData) else Kind.BROADCAST if frame.to is None else Kind.MAIL
-        if kind in SUBSCRIPTION_KINDS and self._quotas.has_too_many_changes(session.host_id):
+        is_change = isinstance(frame, TopicData) and frame.kind in SUBSCRIPTION_KINDS
+        if is_change and self._quotas.has_too_many_changes(session.host_id):
             return "subscription-changes-max"
-        return self._quotas.cause_of_delay(session.host_id.number, kind, len(frame.body))
+        return self._quotas.cause_of_delay(session.host_id.number, frame)
 
     def _queue_of(self, channel: Channel) -> _Queue | None:
         """Return the queue of the channel's session. One whose session has ended is discarded."""

@@ -88,7 +88,7 @@ UNKNOWN_OR_FORBIDDEN = (
     b"no such topic, or no right to use it (settings/topic-default, or the topic's own list); an operator can check "
     b"with `mss-station topics list`"
 )
-_RETAINED = Kind.RETAINED  # reading a member of an enum is slow
+_RETAINED, _MAIL = Kind.RETAINED, Kind.MAIL  # reading a member of an enum is slow
 
 _Content = tuple[Kind, int, bytes]
 """(kind, addressee, body) of the log entry for a message."""
@@ -179,11 +179,12 @@ class Uplink:
                     self._progress[channel] = None
             case Data() | TopicData():
                 if self._confirm_session(session):
-                    self._admit(session, frame)
+                    self._admit(session, frame, self.quotas.applies_to(host))
             case DataRun() | TopicRun():
                 if self._confirm_session(session):
+                    is_limited = self.quotas.applies_to(host)
                     for message in expand(frame):
-                        self._admit(session, message)
+                        self._admit(session, message, is_limited)
             case Ping(_, cursor, acked):
                 record.unanswered_acks = 0
                 if self._acknowledge(session, cursor, acked):
@@ -345,26 +346,27 @@ class Uplink:
         self.places.window_opened(channel)
         return True
 
-    def _admit(self, session: HostSession, frame: Data | TopicData) -> None:
+    def _admit(self, session: HostSession, frame: Data | TopicData, is_limited: bool) -> None:
         """Accept a message now, unless a quota delays it."""
         is_change = isinstance(frame, TopicData) and frame.kind in SUBSCRIPTION_KINDS
-        if not (self.quotas.is_on or self.slowed.queues or is_change) or not self.slowed.holds(session, frame):
-            self._data(session, frame)
+        if not (is_limited or self.slowed.queues or is_change) or not self.slowed.holds(session, frame):
+            self._data(session, frame, is_limited)
 
     def _accept_slowed(self, session: HostSession, frame: Data | TopicData | Leave, is_checked: bool) -> None:
         if isinstance(frame, Leave):
             self._leave(session)
         else:
-            self._data(session, frame, is_checked)
+            self._data(session, frame, True, is_checked)
 
-    def _data(self, session: HostSession, frame: Data | TopicData, is_checked: bool = False) -> None:
+    def _data(self, session: HostSession, frame: Data | TopicData, is_limited: bool, is_checked: bool = False) -> None:
         """Turn the host's next message into a log entry. `delivered` acknowledges it.
 
         The stages choose the entry's `kind`, `addressee` and `body`. Each may turn it into a refusal, which is an entry
         for the sender with the reason as its body. A refusal is final, so a message waits instead if missing
         configuration could reverse the decision.
 
-        `is_checked` is true if the station has asked its peers for their configuration since the message arrived.
+        `is_limited` is false if `Quotas.applies_to` is. `is_checked` is true if the station has asked its peers for
+        their configuration since the message arrived.
         """
         if not self._check_turn(session, frame):
             return
@@ -383,7 +385,7 @@ class Uplink:
         expires = self._expiry(session, frame) if frame.lifetime else 0
         if 0 < expires <= station.wall and not timestamp and kind in (Kind.RETAINED, Kind.CLEAR):
             kind = Kind.TOPIC  # with this station's timestamp, it would replace a newer retained message
-        if self.quotas.is_on or kind is _RETAINED:
+        if is_limited or kind is _RETAINED or (kind is _MAIL and self.quotas.limits_recipient(addressee)):
             if (content := self._apply_quotas(session, frame, (kind, addressee, body), needs_check)) is None:
                 return
             kind, addressee, body = content

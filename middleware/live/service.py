@@ -176,7 +176,7 @@ class Live:
         host = session.host_id.number
         if refusal is None and catch_up.is_incomplete and catch_up.is_provisional(kind, host, addressee):
             refusal = ("no-right", PROVISIONAL_PERMISSION)
-        if refusal is None and self._quotas.is_on:
+        if refusal is None and self._quotas.applies_to(host):
             refusal = self._charge(host, len(frame.body))
         if refusal is None:
             refusal = self.skew.refusal()

@@ -47,6 +47,11 @@ def audience_of(row: Row) -> int:
     return -row.host if kind in SUBSCRIPTION_KINDS else NOBODY
 
 
+def queue_of(audience: int) -> int:
+    """Return the queue whose size counts for an audience. For a member of a topic family, that is the whole family."""
+    return wildcard_of(audience) if audience >= FAMILIES_FROM else audience
+
+
 class BacklogEntry(NamedTuple):
     """One entry of the backlog."""
 

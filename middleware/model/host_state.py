@@ -136,6 +136,8 @@ class HostState:
     """The sequence numbers whose refusals this station has deleted after an expiry (`state.refusals`)."""
     was_closed: bool = False
     """True if this state came with a snapshot while the host was about to be forgotten (`station.forgetting`)."""
+    stuck_since: int = 0
+    """`read_at`, if the last PROGRESS entry has not raised the floor; otherwise 0."""
 
     def __post_init__(self) -> None:
         if not self.joined_at:
@@ -145,6 +147,11 @@ class HostState:
     def has_expired(self) -> bool:
         """Whether the host has expired and not returned since."""
         return self.life % 2 == 1
+
+    @property
+    def read_at(self) -> int:
+        """The UTC time at which the floor has last risen; 0 if the host has never attached."""
+        return self.stuck_since or self.since
 
     @property
     def may_lack_gap(self) -> bool:
@@ -246,7 +253,7 @@ def _progress(plain: Any) -> HostProgress:
 def pack_state(state: HostState) -> bytes:
     """Encode a host's state for the store or a snapshot. Unused trailing fields are omitted."""
     added = [state.rekeys, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
-    added += [state.discarded_refusals, state.was_closed]
+    added += [state.discarded_refusals, state.was_closed, state.stuck_since]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -282,9 +289,9 @@ def unpack_state(data: bytes) -> HostState:
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        omitted: list[Any] = [0, (), (), (), (), (), False]
-        rekeys, lossy, joined_at, contenders, own_floor, discarded, was_closed = added + omitted[len(added) :]
-        counters = (number, life, epoch, cursor, home, since, all_ended_in, rekeys)
+        omitted: list[Any] = [0, (), (), (), (), (), False, 0]
+        rekeys, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck = added + omitted[len(added) :]
+        counters = (number, life, epoch, cursor, home, since, all_ended_in, rekeys, stuck)
         _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
         if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
@@ -314,6 +321,7 @@ def unpack_state(data: bytes) -> HostState:
             _unpack_own_floor(tuple(own_floor), floor),
             tuple(discarded),
             bool(was_closed),
+            stuck,
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

@@ -23,7 +23,7 @@ from roamcast.middleware.model.rows import (
     entry,
     wildcard_of,
 )
-from roamcast.middleware.model.senders import RecipientBytes, SenderBytes
+from roamcast.middleware.model.senders import TableSums
 from roamcast.middleware.model.writes import DurableState
 
 _position = attrgetter("position")
@@ -103,8 +103,7 @@ class MessageTable:
         self.bytes_total = sum(row.held for origin in self.origins for row in origin.rows)
         self.header_only_total = sum(row.lean for origin in self.origins for row in origin.rows)
         """The number of header-only entries."""
-        self._senders: SenderBytes | None = None
-        self._recipients: RecipientBytes | None = None
+        self._sums: TableSums | None = None
         placed = sorted((row for o in self.origins for row in o.rows if row.position is not None), key=_position)
         self._log_first = _position(placed[0]) if placed else self.last_position + 1
         self._log = [None] * (self.last_position + 1 - self._log_first)
@@ -131,24 +130,15 @@ class MessageTable:
         self.rows_total += 1
         self.bytes_total += row.held
         self.header_only_total += row.lean
-        if self._senders is not None:
-            self._senders.add(row)
-        if self._recipients is not None:
-            self._recipients.add(row)
+        if self._sums is not None:
+            self._sums.count((row,), 1)
 
-    def count_senders(self, is_wanted: bool) -> None:
-        """Start or stop keeping the sums that `bytes_of` returns."""
-        if not is_wanted:
-            self._senders = None
-        elif self._senders is None:
-            self._senders = SenderBytes(row for origin in self.origins for row in origin.rows)
-
-    def count_recipients(self, is_wanted: bool) -> None:
-        """Start or stop keeping the sums that `bytes_for` returns."""
-        if not is_wanted:
-            self._recipients = None
-        elif self._recipients is None:
-            self._recipients = RecipientBytes(row for origin in self.origins for row in origin.rows)
+    @property
+    def sums(self) -> TableSums:
+        """The sizes by sender and by queue. Keeping them costs time, so it begins with their first use."""
+        if self._sums is None:
+            self._sums = TableSums(row for origin in self.origins for row in origin.rows)
+        return self._sums
 
     def fill(self, row: Row, item: bytes) -> None:
         """Add the payload to a header-only entry."""
@@ -186,19 +176,18 @@ class MessageTable:
         """Delete the entries of the stream `slot` up to `floor`. All of them must be delivered."""
         origin = self.origins[slot]
         ensure(floor <= origin.delivered, f"collection of ({slot}, {floor}) beyond {origin.delivered}")
-        for row in origin.rows[: max(0, floor - origin.floor)]:
+        dropped = origin.rows[: max(0, floor - origin.floor)]
+        if self._sums is not None:
+            self._sums.count(dropped, -1)
+        for row in dropped:
             self._log[_position(row) - self._log_first] = None
             self.rows_total -= 1
             self.bytes_total -= row.held
             self.header_only_total -= row.lean
-            if self._senders is not None:
-                self._senders.remove(row)
-            if self._recipients is not None:
-                self._recipients.remove(row)
             if row.addressee:
                 is_direct = row.kind is Kind.MAIL or row.kind is Kind.REFUSED
                 (self._dropped_hosts if is_direct else self._dropped_topics).add(row.addressee)
-        del origin.rows[: max(0, floor - origin.floor)]
+        del origin.rows[: len(dropped)]
         origin.floor = max(origin.floor, floor)
 
     def trim(self) -> None:
@@ -224,18 +213,6 @@ class MessageTable:
             dropped.clear()
 
     # ---- queries ----
-
-    def bytes_of(self, host: int) -> int:
-        """Return the payload size of the host's messages in the table; 0 without `count_senders`."""
-        return 0 if self._senders is None else self._senders.by_host.get(host, 0)
-
-    def refusal_bytes_of(self, host: int) -> int:
-        """Return the same as `bytes_of` for the refusals of the host's messages."""
-        return 0 if self._senders is None else self._senders.refusals.get(host, 0)
-
-    def bytes_for(self, host: int) -> int:
-        """Return the payload size of the direct messages to the host in the table; 0 without `count_recipients`."""
-        return 0 if self._recipients is None else self._recipients.by_host.get(host, 0)
 
     def vector(self, counter: str) -> list[int]:
         """Return one counter of every stream, by slot. `counter` is 'stored', 'delivered', 'floor' or 'settled'."""

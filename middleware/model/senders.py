@@ -1,15 +1,14 @@
-"""The rights of senders, and the bytes that each sender or recipient has in a part of the log."""
+"""The rights of senders, and the sums of bytes that the limits on senders and queues need."""
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogMessage, queue_of
 from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind, Row
 
-if TYPE_CHECKING:
-    from roamcast.middleware.model.backlog import BacklogMessage
+_MAIL, _BROADCAST, _REFUSED = Kind.MAIL, Kind.BROADCAST, Kind.REFUSED  # reading a member of an enum is slow
 
 Hosts = Container[int] | None
 """A set of host numbers; None for all hosts."""
@@ -44,47 +43,53 @@ class Senders:
         return not self.is_exempt(host) and (self.open_recipients is None or host not in self.open_recipients)
 
 
-class SenderBytes:
-    """The payload bytes of the messages and of the refusals among some log entries, by sender.
-
-    Header-only entries count in full.
-    """
-
-    def __init__(self, rows: Iterable[Row] = ()) -> None:
-        self.by_host: dict[int, int] = {}
-        self.refusals: dict[int, int] = {}
-        for row in rows:
-            self.add(row)
-
-    def add(self, row: Row) -> None:
-        """Count an entry."""
-        if row.kind in MESSAGE_KINDS:
-            self.by_host[row.host] = self.by_host.get(row.host, 0) + row.size
-        elif row.kind is Kind.REFUSED:
-            self.refusals[row.host] = self.refusals.get(row.host, 0) + row.size
-
-    def remove(self, row: Row | BacklogMessage) -> None:
-        """Stop counting an entry that was added."""
-        if row.kind in MESSAGE_KINDS and (left := self.by_host.pop(row.host) - row.size):
-            self.by_host[row.host] = left
-        elif row.kind is Kind.REFUSED and (left := self.refusals.pop(row.host, 0) - row.size):
-            self.refusals[row.host] = left
+def _change(sums: dict[int, int], key: int, size: int) -> None:
+    if total := sums.get(key, 0) + size:
+        sums[key] = total
+    else:
+        sums.pop(key, None)
 
 
-class RecipientBytes:
-    """The payload bytes of the direct messages among some log entries, by recipient."""
+class TableSums:
+    """The payload bytes of the entries in a message table. Header-only entries count in full."""
 
     def __init__(self, rows: Iterable[Row]) -> None:
-        self.by_host: dict[int, int] = {}
+        self.by_sender: dict[int, int] = {}
+        self.by_queue: dict[int, int] = {}
+        """With `by_sender`, the sums of the messages."""
+        self.refusals: dict[int, int] = {}
+        """The sums of the refusals, by sender."""
+        self.count(rows, 1)
+
+    def count(self, rows: Iterable[Row], sign: int) -> None:
+        """Add entries to the sums, or subtract them if `sign` is -1."""
         for row in rows:
-            self.add(row)
+            kind, size = row.kind, sign * row.size
+            if kind in MESSAGE_KINDS:
+                queue = (
+                    -row.addressee if kind is _MAIL else EVERYBODY if kind is _BROADCAST else queue_of(row.addressee)
+                )
+                _change(self.by_sender, row.host, size)
+                _change(self.by_queue, queue, size)
+            elif kind is _REFUSED:
+                _change(self.refusals, row.host, size)
 
-    def add(self, row: Row) -> None:
-        """Count an entry."""
-        if row.kind is Kind.MAIL:
-            self.by_host[row.addressee] = self.by_host.get(row.addressee, 0) + row.size
 
-    def remove(self, row: Row) -> None:
-        """Stop counting an entry that was added."""
-        if row.kind is Kind.MAIL and (left := self.by_host.pop(row.addressee, 0) - row.size):
-            self.by_host[row.addressee] = left
+class BacklogSums:
+    """The payload bytes of the entries in a backlog, by sender. Header-only entries count in full."""
+
+    def __init__(self) -> None:
+        self.totals: dict[int, int] = {}
+        self.by_audience: dict[int, dict[int, int]] = {}
+        """With `totals`, the sums of each sender's messages."""
+        self.refusals: dict[int, int] = {}
+
+    def count(self, row: Row | BacklogMessage, audience: int, sign: int) -> None:
+        """Add an entry of `audience` to the sums, or subtract it if `sign` is -1."""
+        if row.kind in MESSAGE_KINDS:
+            _change(self.totals, row.host, sign * row.size)
+            _change(self.by_audience.setdefault(row.host, {}), audience, sign * row.size)
+            if row.host not in self.totals:
+                del self.by_audience[row.host]
+        elif row.kind is _REFUSED:
+            _change(self.refusals, row.host, sign * row.size)

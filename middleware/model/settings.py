@@ -80,20 +80,20 @@ class Settings:
     """The age at which a log entry that is still needed moves from memory to the backlog on disk."""
     spool_behind_rows: int = 10_000
     """Younger entries move too if this many, plus twice `collect_rows`, follow them."""
-    spool_bytes_max: int = 256 * MIB
-    """The size of one host's backlog beyond which it is discarded, even if the host is attached; 0 for no limit."""
     sender_rate: int = 0
     """The messages per second that a station accepts from one host; 0 for no limit."""
     sender_byte_rate: int = 0
     """The same limit in body bytes per second."""
+    sender_burst: int = SECOND
+    """The time for which an idle sender saves up its rates, to use them at once."""
     sender_backlog_max: int = 0
-    """The payload size of one host's messages that may wait for recipients or stations; 0 for no limit."""
+    """The payload size of one host's unread messages in one queue (`state.sender_backlog`); 0 for no limit."""
     recipient_backlog_max: int = 0
     """The payload size of one host's backlog beyond which direct messages to it are refused; 0 for no limit."""
     retained_bytes_max: int = 0
     """The payload size of the retained messages of all topics; 0 for no limit."""
     away_max: int = 30 * DAY
-    """The absence after which a host expires."""
+    """The time after which a host expires if it is absent, or acknowledges nothing, while a message waits for it."""
     ephemeral_away_max: int = 60 * SECOND
     """The same for a host whose agent keeps no state."""
     retain_bytes: int = 8 << 30

@@ -21,6 +21,7 @@ from roamcast.middleware.model.host_state import (
     pack_progress,
 )
 from roamcast.middleware.model.rows import Kind, Row, Vector, minimum, raised
+from roamcast.middleware.model.rows import covers as covers_all
 
 ENDED_MAX = 1_000
 """The number of unconfirmed ends of subscriptions that are remembered per host. The oldest are forgotten first."""
@@ -176,7 +177,9 @@ def after_progress(
     else:
         earlier = raised(earlier, update.floor)
     floor = _floor(earlier, state.joined_at, own)
-    state = replace(state, floor=floor, own_floor=own, life=update.life or state.life, since=wall)
+    stuck_since = state.read_at if covers_all(state.floor, floor) else 0
+    life = update.life or state.life
+    state = replace(state, floor=floor, own_floor=own, life=life, since=wall, stuck_since=stuck_since)
     if state.discarded_refusals and not state.may_lack_gap:
         state = replace(state, discarded_refusals=())
     return _apply_covered_changes(state, covers)

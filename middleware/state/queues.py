@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from roamcast.middleware.model.backlog import EVERYBODY, Backlog, BacklogEntry, BacklogMessage, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import FAMILIES_FROM, Row, Vector, entry, wildcard_of
-from roamcast.middleware.model.senders import SenderBytes
+from roamcast.middleware.model.senders import BacklogSums
 from roamcast.middleware.model.writes import DropSnapshot, Write
 
 FIRST_PAGE = 4
@@ -32,6 +32,8 @@ class Queue:
     end_rank: int
     end_offset: int
     """The `rank` and `offset` of the next entry."""
+    is_unread: bool | None = None
+    """Whether the last collection has kept the first entry for a host, and not only for a station; None until then."""
 
 
 @dataclass(slots=True)
@@ -43,6 +45,8 @@ class Family:
     end_offset: int = 0
     queues: int = 0
     """The number of members that have entries."""
+    bytes: int = 0
+    """The payload size of those entries."""
 
     def extend(self, last: BacklogEntry) -> None:
         """Move the end past the entry `last`, unless it is there already."""
@@ -75,17 +79,18 @@ class Queues:
         """The topics among these audiences."""
         self.families: dict[int, Family] = {}
         """The topic families that have entries, by wildcard."""
-        for _, last in ends:
+        for first, last in ends:
             if last.audience >= FAMILIES_FROM:
                 family = self.families.setdefault(wildcard_of(last.audience), Family())
                 family.queues += 1
+                family.bytes += last.offset + last.row.size - first.offset
                 family.extend(last)
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
         """The number of entries in the backlog."""
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
         """Their total payload size."""
         self._uncommitted: list[Write] = []
-        self._senders: SenderBytes | None = None
+        self._senders: BacklogSums | None = None
         self._counted_to: int | None = None
         """The last position that `_senders` covers, while later entries have yet to be counted."""
 
@@ -100,7 +105,7 @@ class Queues:
         if self._counted_to is not None and self._senders is not None and not self._uncommitted:
             page = self.backlog.following(self._counted_to, COUNTED_PER_TICK)
             for backlog_entry in page:
-                self._senders.add(backlog_entry.row)
+                self._senders.count(backlog_entry.row, backlog_entry.audience, 1)
             self._counted_to = page[-1].position if len(page) == COUNTED_PER_TICK else None
 
     def count_senders(self, is_wanted: bool) -> None:
@@ -108,7 +113,7 @@ class Queues:
         if not is_wanted:
             self._senders = self._counted_to = None
         elif self._senders is None:
-            self._senders = SenderBytes()
+            self._senders = BacklogSums()
             self._counted_to = 0 if self.entries else None
 
     @property
@@ -118,11 +123,21 @@ class Queues:
 
     def bytes_of(self, host: int) -> int:
         """Return the payload size of the host's messages in the backlog; 0 without `count_senders`."""
-        return 0 if self._senders is None else self._senders.by_host.get(host, 0)
+        return 0 if self._senders is None else self._senders.totals.get(host, 0)
+
+    def sums_of(self, host: int) -> Mapping[int, int]:
+        """Return the parts of `bytes_of`, by audience."""
+        return {} if self._senders is None else self._senders.by_audience.get(host, {})
 
     def refusal_bytes_of(self, host: int) -> int:
         """Return the same as `bytes_of` for the refusals of the host's messages."""
         return 0 if self._senders is None else self._senders.refusals.get(host, 0)
+
+    def bytes_in(self, audience: int) -> int:
+        """Return the payload size of the entries of an audience or a wildcard."""
+        if (queue := self.queues.get(audience)) is not None:
+            return queue.end_offset - queue.head.offset
+        return self.families[audience].bytes if audience in self.families else 0
 
     def track(self, write: Write) -> Write:
         """Return `write`, which changes the backlog, and remember it for `committed`."""
@@ -140,6 +155,7 @@ class Queues:
                 family = self.families.setdefault(wildcard_of(audience), Family())
                 added = added._replace(family_rank=family.end_rank, family_offset=family.end_offset)
                 family.queues += queue is None
+                family.bytes += row.size
                 family.extend(added)
             if queue is None:
                 queue = self.queues[audience] = Queue(_header(added), position, 0, 0)
@@ -151,7 +167,7 @@ class Queues:
             self.entries += 1
             self.bytes += row.size
             if self._senders is not None and self._counted_to is None:
-                self._senders.add(row)
+                self._senders.count(row, audience, 1)
             entries.append(added)
         return self.track(PutBacklog(tuple(entries)))
 
@@ -160,11 +176,13 @@ class Queues:
         if self._senders is not None:
             for message in deleted:
                 if self._counted_to is None or message.position <= self._counted_to:
-                    self._senders.remove(message)
+                    self._senders.count(message, audience, -1)
         queue = self.queues[audience]
         rank, offset = (queue.end_rank, queue.end_offset) if head is None else (head.rank, head.offset)
         self.entries -= rank - queue.head.rank
         self.bytes -= offset - queue.head.offset
+        if audience >= FAMILIES_FROM:
+            self.families[wildcard_of(audience)].bytes -= offset - queue.head.offset
         if head is None:
             del self.queues[audience]
             self.topics.pop(audience, None)
@@ -185,7 +203,7 @@ class Queues:
         self.entries = self.bytes = 0
         self._uncommitted.clear()
         if self._senders is not None:
-            self._senders, self._counted_to = SenderBytes(), None
+            self._senders, self._counted_to = BacklogSums(), None
         return DropSnapshot()
 
     def __contains__(self, audience: int) -> bool:

@@ -3,31 +3,36 @@
 The station that accepts a message applies them once, on entry. A refusal is itself a log entry, so stations cannot
 disagree about a message, even while their configurations or counts differ.
 
-Acknowledged messages are deleted only after a delay, so `sender-backlog-max` refuses a sender only for messages that
-have moved to the backlog on disk. If more recent ones put it over the quota, it waits.
+`state.sender_backlog` and `state.queue_room` have the limits on the disk space of a sender and of a queue. The second
+is no quota of the operator's, so it applies to every host.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, queue_of
 from roamcast.middleware.model.host_frames import Data, TopicData
-from roamcast.middleware.model.rows import MESSAGE_KINDS, HostId, Item, Kind
+from roamcast.middleware.model.rows import MESSAGE_KINDS, SUBSCRIPTION_KINDS, HostId, Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
+from roamcast.middleware.state.queue_room import QUEUE_BYTES_MIN, QueueRoom
+from roamcast.middleware.state.sender_backlog import SenderBacklog
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.unread import Unread
 
-BURST = SECOND
-"""The capacity of a sender's token bucket, as a time: an idle sender may use this much of its rates at once."""
 REFUSAL_BYTES_MIN = 64 << 10
 """The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
 HOLD = "hold"
 """The value that is reported in place of a setting's name when a hold delays a message."""
+DISK_ROOM = "disk-room"
+"""The same when a queue is too large for the disk."""
 HELD = "this host is held back until the backend has handled its earlier messages"
 REPORTED_FOR = 60 * SECOND
 REPORTED_MAX = 100
 """The status lists the senders that were limited most recently, within `REPORTED_FOR`."""
+
+K = TypeVar("K")
 
 
 class Refusal(NamedTuple):
@@ -39,11 +44,24 @@ class Refusal(NamedTuple):
     @property
     def reason(self) -> str:
         """The explanation for the sender."""
-        return f"{self.text} (settings/{self.setting})"
+        return self.text if self.setting == DISK_ROOM else f"{self.text} (settings/{self.setting})"
 
 
 NO_BROADCAST = Refusal("may-broadcast", "no right to broadcast")
 NO_DIRECT = Refusal("may-send-direct", "no right to send direct messages to this host")
+QUEUE_FULL = Refusal(
+    DISK_ROOM,
+    "the queue is full: the messages that wait for these recipients take their share of the station's disk; try again "
+    "when they have been read, or ask an operator to see `mss-station status`",
+)
+
+
+def _note(times: dict[K, int], key: K, now: int) -> None:
+    """Make `key` the newest in `times`, which keeps `REPORTED_MAX` keys."""
+    times.pop(key, None)
+    times[key] = now
+    if len(times) > REPORTED_MAX:
+        del times[next(iter(times))]
 
 
 class Quotas:
@@ -51,8 +69,10 @@ class Quotas:
 
     def __init__(self, station: StationState) -> None:
         self.station = station
-        self.is_on = False
-        """Whether a quota or a hold can delay or refuse a message."""
+        self.room = QueueRoom(station)
+        self._backlog = SenderBacklog(station, self.room)
+        self._limits_senders = False
+        """Whether a quota or a hold applies to the hosts that are not exempt."""
         self._holds: dict[int, int] = {}
         """By host, the time at which its hold ends."""
         self._unread = Unread(station)
@@ -62,6 +82,8 @@ class Quotas:
         """By topic, (number, size) of this station's last retained message, until it is delivered."""
         self._limited: dict[tuple[int, str, str], int] = {}
         """The last time of each (host, action, setting), oldest first."""
+        self._refused_at: dict[int, int] = {}
+        """The time of the last refusal for each queue that was too large for the disk or a quota, oldest first."""
         self._settings = Settings()
         self.configure()
 
@@ -73,15 +95,17 @@ class Quotas:
         if (before.sender_rate, before.sender_byte_rate) != (settings.sender_rate, settings.sender_byte_rate):
             self._refilled_at.clear()
         has_rates = settings.sender_rate or settings.sender_byte_rate
-        self.is_on = bool(has_rates or settings.sender_backlog_max or settings.recipient_backlog_max or self._holds)
-        station.table.count_recipients(settings.recipient_backlog_max > 0)
-        station.table.count_senders(settings.sender_backlog_max > 0)
+        self._limits_senders = bool(has_rates or settings.sender_backlog_max or self._holds)
         station.queues.count_senders(settings.sender_backlog_max > 0)
 
     def set_holds(self, ends: Mapping[int, int]) -> None:
         """Replace the holds by these, each with the time at which it ends."""
         self._holds = dict(ends)
         self.configure()
+
+    def applies_to(self, host: int) -> bool:
+        """Return whether any limit on senders or queues could concern the host's next message."""
+        return (self._limits_senders and not self._is_exempt(host)) or self.room.is_tight()
 
     # ---- slowing ----
 
@@ -93,14 +117,14 @@ class Quotas:
         """Drop the token bucket of a forgotten host."""
         self._refilled_at.pop(host, None)
 
-    def refilled_at(self, host: int) -> int:
-        """Return the time from which the host may send a whole burst again."""
-        return self._refilled_at.get(host, (0, ""))[0]
+    def allowed_at(self, host: int) -> int:
+        """Return the time from which the rates allow the host's next message."""
+        return self._refilled_at.get(host, (0, ""))[0] - self._settings.sender_burst + 1
 
     def exceeded_rate(self, host: int) -> str | None:
         """Return the setting of a rate that the host has used up, or None."""
-        refilled_at, setting = self._refilled_at.get(host, (0, ""))
-        return setting if refilled_at >= self.station.now + BURST and not self._is_exempt(host) else None
+        is_used_up = host in self._refilled_at and self.allowed_at(host) > self.station.now
+        return self._refilled_at[host][1] if is_used_up and not self._is_exempt(host) else None
 
     def charge(self, host: int, size: int) -> None:
         """Count a message with a body of `size` bytes. It takes the time that the stricter rate gives it."""
@@ -108,38 +132,45 @@ class Quotas:
         by_count = -(-SECOND // settings.sender_rate) if settings.sender_rate else 0
         by_size = -(-SECOND * size // settings.sender_byte_rate) if settings.sender_byte_rate else 0
         if (by_count or by_size) and not self._is_exempt(host):
-            refilled_at = max(self.refilled_at(host), self.station.now) + max(by_count, by_size)
+            refilled_at = max(self._refilled_at.get(host, (0, ""))[0], self.station.now) + max(by_count, by_size)
             self._refilled_at[host] = refilled_at, "sender-rate" if by_count >= by_size else "sender-byte-rate"
 
-    def cause_of_delay(self, host: int, kind: Kind, size: int) -> str | None:
-        """Return the setting for which the host's next message must wait, or None.
-
-        Entries in the message table may have been received already, so they cause no refusal. The message waits until
-        a collection has deleted them, or has moved them to the backlog.
-        """
-        if kind in MESSAGE_KINDS and self.is_held(host):
+    def cause_of_delay(self, host: int, frame: Data | TopicData) -> str | None:
+        """Return the setting for which the host's next message must wait, or None."""
+        is_message = isinstance(frame, Data) or frame.kind not in SUBSCRIPTION_KINDS
+        if is_message and self.is_held(host):
             return HOLD
         if (setting := self.exceeded_rate(host)) is not None:
             return setting
-        limit = self._settings.sender_backlog_max
-        if not limit or kind not in MESSAGE_KINDS or self._is_exempt(host):
+        if not is_message:
             return None
+        audience = self._audience(frame)
+        if self.room.is_tight():
+            if self.room.is_too_large(-host):
+                self.station.queues.count_senders(True)
+                if self._refusal_bytes(host) > QUEUE_BYTES_MIN:
+                    return DISK_ROOM
+            if self.room.is_too_large(audience):
+                return None  # the message is refused
+            if self.room.must_wait(audience):
+                return DISK_ROOM
+        limit = self._settings.sender_backlog_max
+        if not limit or self._is_exempt(host):
+            return None
+        has_many_refusals = self._refusal_bytes(host) > max(limit, REFUSAL_BYTES_MIN)
+        must_wait = has_many_refusals or self._backlog.must_wait(host, audience, len(frame.body))
+        return "sender-backlog-max" if must_wait else None
+
+    def _audience(self, frame: Data | TopicData) -> int:
+        """Return the audience that a message has if it is accepted."""
         station = self.station
-        if self._has_too_many_refusals(host):
-            return "sender-backlog-max"
-        room = limit - station.queues.bytes_of(host) - size
-        is_undecided = not station.queues.has_counted or station.table.bytes_of(host) > room
-        return "sender-backlog-max" if room >= 0 and is_undecided else None
+        if isinstance(frame, TopicData):
+            return station.topics.number(frame.topic, station.numbers) or NOBODY
+        return EVERYBODY if frame.to is None else -station.numbers.get(frame.to, 0) or NOBODY
 
-    def _has_too_many_refusals(self, host: int) -> bool:
-        """Return whether the host's unread refusals exceed its quota, and nothing else bounds them.
-
-        A program that only sends never reads them, so it is not stopped where `spool_bytes_max` limits its backlog.
-        """
-        if self._settings.spool_bytes_max:
-            return False
-        unread = self.station.queues.refusal_bytes_of(host) + self.station.table.refusal_bytes_of(host)
-        return unread > max(self._settings.sender_backlog_max, REFUSAL_BYTES_MIN)
+    def _refusal_bytes(self, host: int) -> int:
+        """Return the size of the host's stored refusals. Refusing further messages would only add to them."""
+        return self.station.queues.refusal_bytes_of(host) + self.station.table.sums.refusals.get(host, 0)
 
     def has_too_many_changes(self, sender: HostId) -> bool:
         """Return whether a change of the host's subscriptions must wait until it has acknowledged earlier ones.
@@ -162,20 +193,22 @@ class Quotas:
             return None if senders.may_broadcast(host) else NO_BROADCAST
         return None if senders.may_send(host, addressee) else NO_DIRECT
 
+    def limits_recipient(self, host: int) -> bool:
+        """Return whether `recipient_backlog_max` applies to direct messages for the host, whoever sends them."""
+        return self._settings.recipient_backlog_max > 0 and self.station.topics.senders.has_backlog_limit(host)
+
     def over_quota(self, sender: HostId, kind: Kind, addressee: int, frame: Data | TopicData) -> Refusal | None:
         """Check the quotas for the entry that this station is about to write for `frame`."""
         station = self.station
         host, size = sender.number, len(frame.body)
-        if kind is Kind.MAIL and (refusal := self._full_recipient(addressee)) is not None:
-            return refusal
-        if kind not in MESSAGE_KINDS or self._is_exempt(host):
+        if kind not in MESSAGE_KINDS:
             return None
-        limit = self._settings.sender_backlog_max
-        if limit and (waiting := station.queues.bytes_of(host)) + size > limit:
-            text = f"over quota: {waiting} bytes of this sender are undelivered, and {size} more would exceed {limit}"
-            return Refusal("sender-backlog-max", text)
+        audience = -addressee if kind is Kind.MAIL else addressee
+        if (refusal := self._full_queue(host, audience, size)) is not None:
+            _note(self._refused_at, queue_of(audience), station.now)
+            return refusal
         limit = self._settings.retained_bytes_max
-        if limit and kind is Kind.RETAINED and isinstance(frame, TopicData):
+        if limit and kind is Kind.RETAINED and isinstance(frame, TopicData) and not self._is_exempt(host):
             n = station.table.origins[station.own].stored + 1
             item = Item(
                 slot=station.own,
@@ -194,10 +227,26 @@ class Quotas:
                 return Refusal("retained-bytes-max", text)
         return None
 
+    def _full_queue(self, host: int, audience: int, size: int) -> Refusal | None:
+        """Check the limits on the queue that a message of `size` bytes is about to join."""
+        if audience < NOBODY and (refusal := self._full_recipient(-audience)) is not None:
+            return refusal
+        if self.room.is_too_large(audience):
+            return QUEUE_FULL
+        limit = self._settings.sender_backlog_max
+        if not limit or self._is_exempt(host) or not self._backlog.refuses(host, audience, size):
+            return None
+        waiting, total = self._backlog.unread(host, audience), self.station.queues.bytes_of(host)
+        text = (
+            f"over quota: {waiting} bytes of this sender are undelivered in this queue and {total} in all, so {size} "
+            f"more would exceed its share of {limit}"
+        )
+        return Refusal("sender-backlog-max", text)
+
     def _full_recipient(self, host: int) -> Refusal | None:
         """Check the backlog of a direct message's recipient. No sender is exempt from this."""
         station, limit = self.station, self._settings.recipient_backlog_max
-        if not (limit and station.topics.senders.has_backlog_limit(host) and self._unread.exceeds(host, limit)):
+        if not (self.limits_recipient(host) and self._unread.exceeds(host, limit)):
             return None
         station.notice("warning", "recipient-full", host=station.name_of(host))
         return Refusal("recipient-backlog-max", f"over quota: the recipient has more than {limit} bytes to read")
@@ -222,10 +271,11 @@ class Quotas:
         """Tell the operator that a message of the host was 'slowed' or 'refused' because of `setting`."""
         station = self.station
         station.notice("warning", f"sender-{action}", host=station.name_of(host), setting=setting)
-        self._limited.pop((host, action, setting), None)
-        self._limited[host, action, setting] = station.now
-        if len(self._limited) > REPORTED_MAX:
-            del self._limited[next(iter(self._limited))]
+        _note(self._limited, (host, action, setting), station.now)
+
+    def refused_queues(self) -> list[int]:
+        """Return the queues for which a message was refused recently, because too much waits in them."""
+        return [queue for queue, time in self._refused_at.items() if self.station.now - time < REPORTED_FOR]
 
     def limited_senders(self) -> list[dict[str, Any]]:
         """Return the senders that were limited recently, the latest first."""

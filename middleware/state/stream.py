@@ -136,7 +136,7 @@ def _spans(station: StationState, host: int, subs: Subs, changes: Sequence[Chang
     spans = [_Span(audience) for audience in (EVERYBODY, -host) if audience in queues]
     since = {topic: 0 for topic in subs if topic in queues}
     # A topic's queue may hold older messages, for other subscribers or for a station that is down. If those counted, a
-    # host that has just subscribed could exceed `spool_bytes_max` and expire, over messages that it will never get.
+    # host that has just subscribed would be shown with a backlog of messages that it will never get.
     for change in changes:
         if change.subscribes and change.topic in queues:
             since.setdefault(change.topic, change.position)
@@ -343,8 +343,8 @@ def from_acknowledged(station: StationState, record: Record) -> Record:
     """Return a record whose stream includes what earlier sessions have delivered but the host has not acknowledged."""
     # With a resume token, each session starts after what the application has received, whether it has acknowledged that
     # or not. Suppose that a host reconnects often and never acknowledges. Measured from its session's base, its backlog
-    # would look small, while the stations kept all its messages without any limit.
-    if not record.tokens or record.gap or record.stream.acked_cursor > 0:
+    # would look small and young, while the stations kept all its messages for ever.
+    if not record.tokens or record.gap:
         return record
     acked = raised(station.registry.state(record.host_id.number).floor, record.stream.acked)
     if covers(acked, record.stream.base):

@@ -15,7 +15,7 @@ CACHED_MAX = 1_000
 
 
 class Unread:
-    """The backlogs of direct messages at one station. It needs `MessageTable.count_recipients`."""
+    """The backlogs of direct messages at one station."""
 
     def __init__(self, station: StationState) -> None:
         self._station = station
@@ -26,7 +26,7 @@ class Unread:
         """Return whether more than `limit` payload bytes wait for the host."""
         station = self._station
         archived = station.queues.size_after(-host, 0)[1]
-        stored = archived + station.table.bytes_for(host)
+        stored = archived + station.table.sums.by_queue.get(-host, 0)
         if stored <= limit:
             return False
         floor = station.registry.state(host).floor

@@ -130,7 +130,7 @@ class StationCore:
         )
         self.progress = ProgressPublisher(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
-        self.retention = Retention(station, self.progress, self.watermark, self.expiry, self.bodies)
+        self.retention = Retention(station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas)
         self.drain = Drain(station, self.sessions, self.admission)
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
@@ -414,6 +414,17 @@ class StationCore:
         self.station.revoked.add(number)
         self._delivery.run_own()
 
+    def expire_host(self, number: int) -> bool:
+        """Discard a host's backlog at an operator's request. Return False if this station cannot do that now."""
+        station = self.station
+        if self.joining_station is not None or station.view.handing_over or not station.may_write:
+            return False
+        state = station.registry.state(number)
+        if not (state.has_expired or station.has_left(number)):
+            self.expiry.expire(state, "an operator has expired it")
+            self._delivery.run_own()
+        return number in station.registry.states
+
     def erase(self, number: int) -> None:
         """Delete the presence and subscriptions of a revoked host, and retain none of its later messages.
 
@@ -649,6 +660,10 @@ class StationCore:
         """Make hosts wait, with `reason` as the explanation. None accepts their messages unless the log is full."""
         self._closed_by_driver = reason
         self._check_uplinks()
+
+    def set_capacity(self, capacity: int) -> None:
+        """Set `QueueRoom.capacity`. The driver may do so between ticks."""
+        self.quotas.room.capacity = capacity
 
     def set_can_store(self, can_store: bool) -> None:
         """Set whether the driver passes on the entries of peers. It discards them while the disk is full."""

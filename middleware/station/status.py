@@ -12,6 +12,7 @@ from roamcast.middleware.custody.retention import Retention
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.live.service import Live
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, queue_of
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import backlog_size
@@ -59,6 +60,7 @@ class CoreStatus:
             "row_bytes": table.bytes_total,
             "spool_items": len(station.spools),
             "backlog": {"entries": station.queues.entries, "bytes": station.queues.bytes},
+            "full_queues": self.retention.full_queues.reports(),
             "failover": {
                 "enabled": True,
                 "copies": fifo.copies,
@@ -78,6 +80,12 @@ class CoreStatus:
     def attaching(self) -> int:
         """The number of hosts whose attachment waits, usually for their former station."""
         return len(self.admission.attempts)
+
+    def holders_of(self, topic: str | None) -> list[str]:
+        """Return the hosts that hold the full queue of a topic or a wildcard, or that of the broadcasts for None."""
+        station = self.station
+        queue = EVERYBODY if topic is None else queue_of(station.topics.number(topic, station.numbers)) or NOBODY
+        return [station.name_of(host) for host in self.retention.full_queues.hosts_of(queue) if station.is_member(host)]
 
     def home_of(self, number: int) -> int:
         """Return the slot of the station that is known to have the host's latest session, or else has enrolled it."""

@@ -378,6 +378,35 @@ class Hosts:
                         on_erased(name)
         return ErasedHosts(tuple(names), tuple(found["elsewhere"]), station.warnings, station.single_copy)
 
+    def expire(self, names: str | Iterable[str]) -> None:
+        """Discard the waiting messages of one or many hosts and end their subscriptions, as `away-max` does.
+
+        The hosts stay enrolled. Each gets a `Discontinuity` when it next attaches, and direct messages to it are
+        refused until then. Any running station of the group accepts the call.
+
+        Raises:
+            NotFound: One of the hosts does not exist. Nothing has changed.
+            NotNow: The station is stopped, joining, or has not reached a peer since its start.
+        """
+        wanted = [self.get(name).name for name in ([names] if isinstance(names, str) else names)]
+        with session(self._path, "the hosts may or may not have expired; see `hosts list`") as station:
+            for batch in batches(wanted):
+                station.request({"command": "hosts expire", "names": batch}, _refuse_stopped_queues)
+
+    def holders(self, topic: str | None = None) -> tuple[str, ...]:
+        """Return the hosts that hold a full queue at this station, as `status` reports them.
+
+        Args:
+            topic: The name of a topic, or the wildcard of a family. None selects the queue of the broadcasts.
+
+        Raises:
+            NotFound: That queue is not full, or only a station that is down holds it.
+            NotNow: The station is stopped.
+        """
+        with session(self._path, "nothing has changed") as station:
+            answer = station.request({"command": "hosts holders", "topic": topic}, _refuse_stopped_queues)
+        return tuple(answer["names"])
+
     def _end(self, names: str | Iterable[str | NewHost], command: str, outcome: str, skip_unknown: bool) -> Removal:
         listed = [names] if isinstance(names, str) else names
         hosts = [NewHost(host) if isinstance(host, str) else host for host in listed]
@@ -453,6 +482,10 @@ class Hosts:
 
 def _refuse_stopped() -> NoReturn:
     raise NotNow("a stopped station cannot know which hosts are absent; start it")
+
+
+def _refuse_stopped_queues() -> NoReturn:
+    raise NotNow("only a running station can free a queue; start this one, or use another")
 
 
 def _host(record: HostRecord, *, revoked: bool = False, erased: bool = False) -> Host:

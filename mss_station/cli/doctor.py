@@ -9,6 +9,7 @@ import textwrap
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Final
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.bridge import VARIABLE
@@ -24,6 +25,9 @@ from roamcast.mss_station.doctor.resources import check_resources
 from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import tidy
+
+ALWAYS_MET: Final = (FAILOVER, "backlog-expiry")
+"""The checks that no group can fail, and that `--accept` may name."""
 
 
 def add_parsers(commands: Commands) -> None:
@@ -66,7 +70,7 @@ def add_parsers(commands: Commands) -> None:
 
 def _accepted_names(text: str) -> list[str]:
     names = [name.strip() for name in text.split(",")]
-    if any(name.partition(":")[0] not in (*Check, FAILOVER) for name in names):  # scripts may accept that setting
+    if any(name.partition(":")[0] not in (*Check, *ALWAYS_MET) for name in names):
         raise argparse.ArgumentTypeError(f"{text!r} names no check; the checks are {', '.join(Check)}")
     return names
 

@@ -1,4 +1,4 @@
-"""`mss-station hosts`: enrol, list, rekey, revoke and erase hosts, and refresh their credentials."""
+"""`mss-station hosts`: enrol, list, rekey, expire, revoke and erase hosts, and refresh their credentials."""
 
 from __future__ import annotations
 
@@ -81,6 +81,25 @@ def add_parsers(commands: Commands) -> None:
         example="/var/lib/s1",
         directory=RUNNING_STATION,
     )
+
+    parser = add_command(
+        group,
+        "expire",
+        expire,
+        "Discard the waiting messages of hosts, to free a queue.",
+        "A station refuses new messages for a queue that is too large, and `status` names the hosts that hold it. "
+        "This command does to them what settings/away-max would do later: it discards all their waiting messages, in "
+        "every queue and at every station, and ends their subscriptions. The hosts stay enrolled. Each gets a "
+        "Discontinuity when it next attaches, and direct messages to it are refused until then.",
+        example="/var/lib/s1 ann",
+        directory=RUNNING_STATION,
+    )
+    parser.add_argument("names", metavar="NAME", nargs="*", help="Names of the hosts.")
+    parser.add_argument(
+        "--topic", metavar="TOPIC", help="Expire the hosts that hold this topic's full queue at this station."
+    )
+    parser.add_argument("--broadcasts", action="store_true", help="Do the same for the full queue of the broadcasts.")
+    parser.add_argument("--dry-run", action="store_true", help="Only list the hosts.")
 
     parser = add_command(
         group,
@@ -348,6 +367,22 @@ def list_waiting(options: argparse.Namespace) -> str:
         return json.dumps([asdict(host) for host in hosts], indent=1)
     rows = [[host.name, "yes" if host.direct else "no"] for host in hosts]
     return format_table(["host", "direct messages"], rows) or "no messages wait for an absent host"
+
+
+@reports_interrupt
+def expire(options: argparse.Namespace) -> str:
+    """Expire the named hosts, or those that hold a full queue."""
+    if bool(options.names) + (options.topic is not None) + options.broadcasts != 1:
+        raise UsageError("give the names of hosts, or --topic, or --broadcasts; nothing was discarded")
+    hosts = Admin(options.dir).hosts
+    names = list(dict.fromkeys(options.names or hosts.holders(options.topic)))
+    if not options.dry_run:
+        hosts.expire(names)
+    if options.json:
+        return json.dumps({"expired": names, "dry_run": options.dry_run})
+    if options.dry_run:
+        return "\n".join(map(printable, names))
+    return f"expired {counted(len(names), 'host')}: {some_names(names)}; the stations discard the waiting messages"
 
 
 @reports_interrupt

@@ -39,6 +39,18 @@ def host_lines(status: Json) -> Iterator[str]:
         yield f"senders held back for a backend: {_some(holds['hosts'], holds['count'])}"
     if limited := [_limit_text(sender) for sender in status["limited_senders"]]:
         yield f"senders limited in the last minute: {_some(limited, len(limited))}"
+    for full in status["full_queues"]:
+        yield from _full_queue_lines(full)
+
+
+def _full_queue_lines(full: Json) -> Iterator[str]:
+    yield f"full queue: {full['queue']}, {format_bytes(full['bytes'])}; new messages for it may be refused"
+    if full["station"] is not None:
+        yield f"  it waits for the station {full['station']}; start that station, or declare it lost"
+    if full["hosts"]:
+        more = full["host_count"] - len(full["hosts"])
+        names = ", ".join(full["hosts"]) + (f" and {more} more" if more else "")
+        yield f"  it waits for {names}; let the messages be read, or discard them with: {full['command']}"
 
 
 def _limit_text(sender: Json) -> str:

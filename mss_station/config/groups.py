@@ -41,7 +41,7 @@ class GroupRegistry:
     def __init__(self, hosts: HostRegistry) -> None:
         self._hosts = hosts
         self._groups: dict[str, _Group] = {}
-        self._groups_of: dict[str, set[str] | frozenset[str]] = {}
+        self.by_host: dict[str, set[str] | frozenset[str]] = {}
         """The groups of each host name."""
         self._departed: set[int] = set()
         self._unknown: set[str] = set()
@@ -70,20 +70,20 @@ class GroupRegistry:
         return self._groups[name]
 
     def _join(self, group: _Group, host: str) -> None:
-        groups = self._groups_of.setdefault(host, group.alone)
+        groups = self.by_host.setdefault(host, group.alone)
         if isinstance(groups, set):
             groups |= group.alone
         elif groups is not group.alone:
-            self._groups_of[host] = {*groups, *group.alone}
+            self.by_host[host] = {*groups, *group.alone}
         if host not in self._hosts.live and host not in self._hosts.out:
             self._unknown.add(host)
         self._add_number(group, host)
 
     def _leave(self, group: _Group, host: str) -> None:
-        groups = self._groups_of.pop(host, group.alone)
+        groups = self.by_host.pop(host, group.alone)
         groups -= group.alone
         if groups:
-            self._groups_of[host] = groups
+            self.by_host[host] = groups
         else:
             self._unknown.discard(host)
             self._hosts.unlisted.discard(host)
@@ -110,7 +110,7 @@ class GroupRegistry:
         owner = self._hosts.by_number.get(record.number)
         if owner != record:
             self._departed.add(record.number)
-        for name in self._groups_of.get(record.name, ()):
+        for name in self.by_host.get(record.name, ()):
             group = self._groups[name]
             if group.numbers is not None:
                 is_member = owner is not None and owner.name in group
@@ -140,13 +140,13 @@ class GroupRegistry:
 
     def groups_of(self, host: str) -> frozenset[str]:
         """Return the names of the groups that contain the host name."""
-        return frozenset(self._groups_of.get(host, ()))
+        return frozenset(self.by_host.get(host, ()))
 
     def unknown_members(self) -> dict[str, tuple[str, ...]]:
         """Return, by group, the sorted members that are no current or revoked host. The others are not visited."""
         found: dict[str, list[str]] = {}
         for host in sorted(self._unknown | self._hosts.unlisted):
-            for name in self._groups_of.get(host, ()):
+            for name in self.by_host.get(host, ()):
                 found.setdefault(name, []).append(host)
         return {name: tuple(hosts) for name, hosts in found.items()}
 
@@ -166,7 +166,7 @@ class HostSet:
         self._names = frozenset(names)
         self._group_names = frozenset(name[1:] for name in self._names if name.startswith(GROUP_PREFIX))
         self._hosts = hosts
-        self._groups = groups
+        self._groups_of = groups.by_host
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, HostSet) and self._names == other._names and self._hosts is other._hosts
@@ -175,9 +175,10 @@ class HostSet:
         return hash(self._names)
 
     def __contains__(self, number: object) -> bool:
-        record = self._hosts.by_number.get(number) if isinstance(number, int) else None
-        if record is None:
+        # The core asks up to three times for each message, so this makes no copy and calls no method.
+        if number not in self._hosts.by_number:
             return False
-        if record.name in self._names or EVERYBODY in self._names:
+        name = self._hosts.by_number[number].name
+        if name in self._names or EVERYBODY in self._names:
             return True
-        return not self._group_names.isdisjoint(self._groups.groups_of(record.name))
+        return name in self._groups_of and not self._group_names.isdisjoint(self._groups_of[name])

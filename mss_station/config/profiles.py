@@ -37,16 +37,16 @@ def _closed(*host_groups: str) -> dict[str, str]:
     """Return the permissions and quotas that apply to all hosts outside `host_groups`."""
     privileged = " ".join(GROUP_PREFIX + name for name in host_groups)
     return {
-        "spool-bytes-max": "0",
         **dict.fromkeys(("open-recipients", *RIGHTS, "quota-exempt"), privileged),
         "sender-rate": "20",
-        "sender-byte-rate": "64KiB",
-        "sender-backlog-max": "8MiB",
+        "sender-byte-rate": "1MiB",
+        "sender-burst": "40s",
+        "sender-backlog-max": "64MiB",
         "retained-bytes-max": "256MiB",
     }
 
 
-_RECIPIENT_QUOTA: Final = {"recipient-backlog-max": "32MiB"}
+_RECIPIENT_QUOTA: Final = {"recipient-backlog-max": "128MiB"}
 
 STANDARD: Final = Profile(
     "standard",

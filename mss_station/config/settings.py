@@ -50,6 +50,7 @@ FAILOVER: Final = "failover"
 """The setting that has only the value on. A store may hold off, which has no effect."""
 WITHDRAWN: Final = {
     "lean-bodies": "every station stores every body",
+    "spool-bytes-max": "the size of a backlog never discards it",
     "publish-peers": "stations send to each peer directly",
 }
 """The former settings that a store or a script may name, with what stations do instead."""
@@ -189,7 +190,6 @@ def _core(name: str, kind: Kind, about: str, least: int = 1, most: int = INT64_M
 
 
 OPTIONAL_LIMITS: Final = (
-    "spool-bytes-max",
     "sender-rate",
     "sender-byte-rate",
     "sender-backlog-max",
@@ -232,14 +232,6 @@ SETTINGS: Final = {
             MS,
             DAY,
         ),
-        _core(
-            "spool-bytes-max",
-            Kind.BYTES,
-            "Maximum size of the backlog of one host, attached or absent. It is checked at each collection, and counts "
-            "messages older than spool-grace. Beyond it, the host expires as after away-max. With 0, there is no "
-            "limit.",
-            KIB,
-        ),
         Setting(
             "auto-trust",
             Kind.WORD,
@@ -281,11 +273,17 @@ SETTINGS: Final = {
             0,
         ),
         _core(
+            "sender-burst",
+            Kind.DURATION,
+            "Time for which a host that sends less saves up sender-rate and sender-byte-rate, to use them at once.",
+            SECOND,
+            3_600 * SECOND,
+        ),
+        _core(
             "sender-backlog-max",
             Kind.BYTES,
-            "Maximum size of one host's messages that wait for a recipient or a station. Further ones are refused. "
-            "Keep it well below spool-bytes-max, so that no sender can make a recipient expire. With 0, there is no "
-            "limit.",
+            "Maximum size of one host's unread messages for one recipient or topic. Further ones are refused. All its "
+            "unread messages together stay below twice this size. With 0, there is no limit.",
             0,
         ),
         _core(
@@ -319,8 +317,9 @@ SETTINGS: Final = {
         _core(
             "away-max",
             Kind.DURATION,
-            "Time that a message may wait for an absent host. The host then expires: its subscriptions end, its "
-            "backlog is discarded, and direct messages to it are refused until it returns and gets a Discontinuity.",
+            "Time that a message may wait for a host that is absent or acknowledges nothing. The host then expires: "
+            "its subscriptions end, its backlog is discarded, and direct messages to it are refused until it returns "
+            "and gets a Discontinuity.",
             SECOND,
             YEAR,
         ),

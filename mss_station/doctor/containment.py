@@ -1,4 +1,4 @@
-"""Checks that one user cannot harm the others: permissions, quotas and the expiry of backlogs."""
+"""Checks that one user cannot harm the others: permissions and quotas."""
 
 from __future__ import annotations
 
@@ -62,9 +62,6 @@ def check_containment(group: Group, tokens: Iterable[ApiToken]) -> Iterator[Find
     if causes:
         text = f"One user can overload the stations or fill their disks: {', '.join(causes.values())}."
         yield _finding(group, Check.QUOTAS, text, list(causes), "quota-exempt")
-    if group.values["spool-bytes-max"]:
-        text = "A host expires when its backlog exceeds spool-bytes-max, so a flood can discard stored messages."
-        yield _finding(group, Check.BACKLOG_EXPIRY, text, ["spool-bytes-max"])
     for name, (check, text) in ADVICE.items():
         if not group.values[name]:
             yield Finding(check, text, (group.set_command(name, OPEN_SIGNUP.for_new_groups[name]),), is_advice=True)

@@ -19,7 +19,6 @@ class Check(StrEnum):
     BACKEND = "backend"
     OPEN_TOPIC = "open-topic"
     QUOTAS = "quotas"
-    BACKLOG_EXPIRY = "backlog-expiry"
     STATIONS = "stations"
     COPIES = "copies"
     DURABILITY = "durability"

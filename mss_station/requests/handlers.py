@@ -20,6 +20,7 @@ from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.requests.answers import refusal
 from roamcast.mss_station.requests.changes import Handler, change_commands
 from roamcast.mss_station.requests.enrolment_races import EnrolmentRaces
+from roamcast.mss_station.requests.expiry import ExpiryRequests
 from roamcast.mss_station.requests.replication import Replication
 from roamcast.mss_station.requests.retirement import Retirement
 from roamcast.mss_station.requests.status import StatusReport, topic_status
@@ -103,6 +104,7 @@ class CommandHandlers:
             **mail.commands,
             **waiting.commands,
             **self._absent.commands,
+            **ExpiryRequests(registry, engine).commands,
         }
 
     def handle(self, client: Client, request: Json) -> None:

@@ -13,30 +13,23 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.model.settings import MIB
+from roamcast.middleware.state.queue_room import MOVE_COPIES, UNLIMITED, footprint
 from roamcast.mss_station.errors import StoreNotCommitted
 from roamcast.mss_station.store import RESERVE_BYTES, Store
 from roamcast.mss_station.system.datadir import FREE_SHARE
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.limits import INT64_MAX
 
 DISK_LOW: Final = (
     "the station's disk is nearly full; free or add disk space, let absent hosts fetch their backlog, start the "
-    "stations that are down, revoke hosts that never read, or lower settings/spool-bytes-max, which discards messages"
+    "stations that are down, or discard the messages of hosts that never read with `mss-station hosts expire`"
 )
 
 SMALL_STORE_BYTES: Final = 64 * MIB
 SMALL_STORE_FREE_BYTES: Final = 128 * MIB
 """A station that holds less than `SMALL_STORE_BYTES` keeps at most this much free: other files have filled its disk."""
-MOVE_COPIES: Final = 2
-"""The further copies of a payload while it moves to the backlog: one in the database, one in the write-ahead log."""
 RESUME_SHARE: Final = 100
 RESUME_BYTES_MAX: Final = 16 * MIB
 """Intake resumes when one part in `RESUME_SHARE` of the disk, or this much, is available for messages."""
-
-
-def _footprint(log_bytes: int, backlog_bytes: int) -> int:
-    """Return the space that the payloads take, including what the log needs to move to the backlog."""
-    return (1 + MOVE_COPIES) * log_bytes + backlog_bytes
 
 
 class DiskGuard:
@@ -48,8 +41,8 @@ class DiskGuard:
         self._metrics = metrics
         self.reason: str | None = None
         """The reason why hosts must wait, with its remedy; None while there is room."""
-        self._footprint_max = INT64_MAX
-        """The `_footprint` that uses up the room found by the last `measure`."""
+        self.capacity = UNLIMITED
+        """The `footprint` that uses up the room found by the last `measure`."""
 
     def measure(self, log_bytes: int, backlog_bytes: int) -> None:
         """Find the room for messages, given the committed sizes. If the disk cannot be measured, change nothing."""
@@ -58,24 +51,23 @@ class DiskGuard:
             if room < needed and self._store.wal_bytes():
                 self._store.checkpoint()  # the write-ahead log keeps the size of the largest transaction
                 room, needed = self._room(log_bytes, backlog_bytes)
+            self.capacity = footprint(log_bytes, backlog_bytes) + room
             if room < needed:
                 self.stop_intake()
                 return
             if self.reason is not None:
                 self._metrics.line(logging.WARNING, "disk_has_room", "messages from hosts are accepted again")
             self.reason = None
-            self._footprint_max = _footprint(log_bytes, backlog_bytes) + room
 
     def is_used_up(self, log_bytes: int, backlog_bytes: int) -> bool:
         """Return whether the log and the backlog have outgrown the room that the last `measure` found."""
         # The backlog must count too. Between two measurements, messages move from the log to the backlog. With a limit
         # on the log alone, their room would be given out again although they are still on the disk.
-        return _footprint(log_bytes, backlog_bytes) > self._footprint_max
+        return footprint(log_bytes, backlog_bytes) > self.capacity and self.reason is None
 
     def stop_intake(self) -> None:
         """Make hosts wait until a `measure` finds room."""
         self.reason = DISK_LOW
-        self._footprint_max = INT64_MAX
         self._metrics.line(logging.WARNING, "disk_low", f"messages from hosts are not accepted: {DISK_LOW}")
 
     def _room(self, log_bytes: int, backlog_bytes: int) -> tuple[int, int]:

@@ -559,6 +559,7 @@ class Engine:
             callback()
         self._backpressure = self.backpressure_reason()
         core.set_uplinks(self._backpressure)
+        core.set_capacity(self._disk.capacity)
         self._can_store = self.committer.state == OPEN
         core.set_can_store(self._can_store)
         if self.committer.since:
@@ -725,6 +726,7 @@ class Engine:
         if self._is_measure_due and not self._tick_open and self.committer.state != CLOSED:
             self._is_measure_due = False
             self._disk.measure(self.core.stored_bytes, self.core.backlog_bytes)
+            self.core.set_capacity(self._disk.capacity)
             self._update_backpressure()
 
     def _update_backpressure(self) -> None:

@@ -94,7 +94,7 @@ def _check_keys(group: Deployment) -> None:
 def _check_profile(group: Deployment) -> None:
     group.call("submit", "ada", "broadcast", b"hello", expect="refused")
     group.call("submit", "ada", "subscribe", "from-dee", expect="refused")
-    assert group.admin("config get south settings/spool-bytes-max").split()[0] == "0B"
+    assert group.admin("config get south settings/sender-rate").split()[0] == "20"
 
 
 def _check_erasures(group: Deployment) -> None:

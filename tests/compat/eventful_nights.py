@@ -71,8 +71,7 @@ def _first_day(group: Deployment) -> None:
         leave_backlog(host, count)
     group.call("invoke", "ada", "close")
     wait(lambda: is_waiting("bob"), "bob has a backlog")
-    for setting in ("clock-settle 1s", "spool-grace 100ms", "spool-bytes-max 4KiB"):
-        group.admin(f"config set north settings/{setting}")
+    group.admin("hosts expire north bob")
     wait(lambda: not is_waiting("bob"), "bob has expired")
     group.admin("hosts revoke north cyd")
     with group.frozen("north"):  # it binds eve's device when it wakes, but south no longer waits for the answer

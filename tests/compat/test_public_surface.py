@@ -25,7 +25,7 @@ REMOVED_SPELLINGS = [
     *(f"mss-station hosts {word}: no longer has --groups is  by default" for word in ("enrol", "enroll")),
 ]
 REMOVED_OUTPUT = [
-    *(f"settings: no longer has {name}" for name in ("lean-bodies", "publish-peers")),
+    *(f"settings: no longer has {name}" for name in ("lean-bodies", "publish-peers", "spool-bytes-max")),
     *(
         f"mss-station {command}: no longer has {key}{suffix}"
         for command, key, kind in (

@@ -1,4 +1,4 @@
-"""Scripts that fill a private volume of 24 MiB."""
+"""Scripts that fill a private volume."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from tests.support.tools import MOUNT_NAMESPACE, lacking
 ROOT = Path(__file__).parents[2]
 
 
-def run_on_small_volume(mount_point: Path, module: str, *options: str) -> None:
+def run_on_small_volume(mount_point: Path, module: str, *options: str, size_mib: int = 24) -> None:
     """Run a module with the volume's path as its first argument, and check that it prints "fine"."""
-    mount = f'mount -t tmpfs -o size=24m none "{mount_point}"'
+    mount = f'mount -t tmpfs -o size={size_mib}m none "{mount_point}"'
     enter = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
     if not shutil.which("unshare") or subprocess.run([*enter, mount], capture_output=True).returncode:
         lacking(*MOUNT_NAMESPACE)

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from roamcast.mh_agent import AgentSettings, Discontinuity
+from roamcast.mh_agent import AgentSettings
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.settings import SETTINGS
 from roamcast.mss_station.testing import LocalGroup
-from tests.integration.bridge.conftest import Backend, texts
+from tests.integration.bridge.conftest import Backend
 from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -22,30 +22,20 @@ class Scale:
     body_bytes: int
     quota: int
     """The undelivered bytes of one phone."""
-    backlog_max: int
-    """The size at which a host expires without the profile."""
     patience_s: float
 
 
-SMALL = Scale(4, 8 << 10, 64 << 10, 128 << 10, 2 * TIMEOUT_S)
-REAL = Scale(
-    40,
-    128 << 10,
-    SETTINGS["sender-backlog-max"].read(OPEN_SIGNUP.settings["sender-backlog-max"]),
-    SETTINGS["spool-bytes-max"].default,
-    900,
-)
+SMALL = Scale(4, 8 << 10, 64 << 10, 2 * TIMEOUT_S)
+REAL = Scale(6, 128 << 10, SETTINGS["sender-backlog-max"].read(OPEN_SIGNUP.settings["sender-backlog-max"]), 900)
 
 
 @contextmanager
-def outage(scale, database, home, *, profile):
+def outage(scale, database, home):
     """Yield a backend whose bridge was killed after it had stored a message for the sleeping user ada."""
-    settings = {"spool-bytes-max": scale.backlog_max, "spool-grace": "100ms"} if scale is SMALL else {}
-    with LocalGroup(3 if profile else 1, settings=settings, proxies=False) as group:
-        if profile:
-            applied = run_forked("mss-station", "config", "apply", group.station("s1").directory, "open-signup")
-            assert applied.returncode == 0, applied.stderr
-            group.admin.settings.set("sender-backlog-max", scale.quota)
+    with LocalGroup(3, settings={"spool-grace": "100ms"} if scale is SMALL else {}, proxies=False) as group:
+        applied = run_forked("mss-station", "config", "apply", group.station("s1").directory, "open-signup")
+        assert applied.returncode == 0, applied.stderr
+        group.admin.settings.set("sender-backlog-max", scale.quota)
         backend = Backend(group, database, home, "backend")
         with backend.cleanup:
             bridge = backend.bridge()
@@ -73,7 +63,7 @@ def flood(group, scale):
 @pytest.mark.long("real")
 @pytest.mark.parametrize("scale", [SMALL, REAL], ids=["small", "real"])
 def test_under_the_profile_every_stored_message_arrives(scale, database, tmp_path):
-    with outage(scale, database, tmp_path, profile=True) as backend:
+    with outage(scale, database, tmp_path) as backend:
         honest, sent = backend.group.agent("honest"), []
         to_others, receipts = flood(backend.group, scale)
 
@@ -94,7 +84,7 @@ def test_under_the_profile_every_stored_message_arrives(scale, database, tmp_pat
             for name, each in receipts.items()
         }
         sizes = [len(numbers) * scale.body_bytes for numbers in stored.values()]
-        assert max(sizes) <= scale.quota and sum(sizes) > scale.backlog_max
+        assert max(sizes) <= scale.quota < 2 * min(sizes)
         stored["honest"] = list(range(len(sent)))
 
         backend.bridge()
@@ -104,20 +94,3 @@ def test_under_the_profile_every_stored_message_arrives(scale, database, tmp_pat
         assert dict(backend.sql(f"SELECT sender, {numbers} {messages} GROUP BY sender")) == stored
         assert backend.group.agent("ada").receive(TIMEOUT_S).text == "your ride is booked"
         assert not any("backlog-discarded" in station.output() for station in backend.group.stations)
-
-
-@pytest.mark.long
-def test_without_the_profile_the_same_flood_discards_stored_messages(database, tmp_path):
-    with outage(SMALL, database, tmp_path, profile=False) as backend:
-        group = backend.group
-        honest = group.agent("honest")
-        assert honest.send("backend", "before").wait(TIMEOUT_S) == "stored"
-        flood(group, SMALL)
-        until(lambda: {"ada", "backend"} <= {*group.station("s1").status()["expired_hosts"]}, "both have expired")
-        backend.bridge()
-        ada = group.agent("ada")
-        assert isinstance(ada.receive(TIMEOUT_S), Discontinuity)
-        backend.rows(1, "SELECT 1 FROM roamcast.inbox WHERE kind = 'discontinuity'")
-        honest.send("backend", "after")
-        backend.send(ada, "after")
-        assert backend.texts(1) == texts(ada, 1) == ["after"]

@@ -182,7 +182,6 @@ def test_each_loosened_setting_is_found_and_its_fix_keeps_the_others(doctor):
         *((name, "*", "open-permissions") for name in permissions),
         *((name, 0, "quotas") for name in ["sender-byte-rate", "sender-backlog-max", "retained-bytes-max"]),
         ("quota-exempt", "*", "quotas"),
-        ("spool-bytes-max", "1TiB", "backlog-expiry"),
         ("copies", 1, "copies"),
         ("durability", "process", "durability"),
         ("relays", "wss://a.example/r ws://b.example/r", "plain-relay"),

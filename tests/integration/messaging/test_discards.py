@@ -89,11 +89,12 @@ def test_a_message_waits_too_long_but_a_quiet_host_never_expires(start):
     assert read(phone, "later") == [GAP, "later"]
 
 
-def test_a_backlog_grows_too_large(start):
-    group = start(settings={"spool-bytes-max": "64KiB", "spool-grace": "100ms"})
+def test_an_operator_expires_a_host(start):
+    group = start()
     office = group.agent("office")
     group.agent("phone").close()
     store(office, "phone", "x" * 100_000)
+    group.admin.hosts.expire("phone")
     wait_expired(group.station("s1"), "phone")
     assert logged(group.station("s1"), "backlog-discarded", "phone")
     assert "has expired" in refusal(office, "phone")

@@ -1,4 +1,4 @@
-"""A station with a backlog: a disk that runs low, the limit per host, and a backlog that cannot be read."""
+"""A station with a backlog: a disk that runs low, an expiry by the operator, and a backlog that cannot be read."""
 
 from __future__ import annotations
 
@@ -123,10 +123,28 @@ def test_a_discarded_backlog_is_logged_with_its_host(
     bob = fleet.group.host(fleet.bob, 1)
     bob.attach()
     bob.next_entries()
-    fleet.configure(spool_bytes_max=len(BODY) // 2)
+    assert main(["hosts", "expire", str(fleet.running.path), "bob"]) == 0
     until(lambda: fleet.running.status()["backlog"]["bytes"] == 0)
     (warning,) = [record for record in caplog.records if record.getMessage().startswith("backlog-discarded")]
     assert warning.levelname == "WARNING" and "host=bob" in warning.getMessage()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ([], "give the names of hosts, or --topic, or --broadcasts"),
+        (["bob", "--broadcasts"], "give the names of hosts, or --topic, or --broadcasts"),
+        (["bob", "stranger"], "stranger"),
+        (["--topic", "unknown"], "no host holds a full queue of the topic 'unknown'"),
+        (["--broadcasts"], "no host holds a full queue of the broadcasts"),
+    ],
+)
+def test_a_mistaken_expiry_discards_nothing(
+    fleet: Fleet, capsys: pytest.CaptureFixture[str], arguments: list[str], error: str
+) -> None:
+    assert main(["hosts", "expire", str(fleet.running.path), *arguments]) != 0
+    assert error in capsys.readouterr().err
+    fleet.fetch()
 
 
 def test_status_lists_an_expired_host_until_it_returns_or_is_revoked(
@@ -136,7 +154,7 @@ def test_status_lists_an_expired_host_until_it_returns_or_is_revoked(
     fleet.group.enrol("eve")
     assert fleet.running.status()["expired_hosts"] == []
     fleet.ann.send(Data(1, 2, 0, "eve", BODY))
-    fleet.configure(spool_bytes_max=len(BODY) // 2)
+    assert main(["hosts", "expire", path, "bob", "eve"]) == 0
     until(lambda: {"bob", "eve"} <= set(fleet.running.status()["expired_hosts"]))
     assert main(["status", path]) == 0
     assert "discarded until they return: bob, eve\n" in capsys.readouterr().out

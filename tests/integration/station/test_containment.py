@@ -22,7 +22,6 @@ def test_a_flood_is_refused_and_destroys_no_other_mail(
 ) -> None:
     group = make_group(1)
     ada, bob, faulty = map(group.enrol, ("ada", "bob", "faulty"))
-    group.configure("spool-bytes-max", "1MB")
     group.configure("sender-backlog-max", "350 kB")
     group.configure("sender-byte-rate", "2MB")
     group.configure("quota-exempt", "nobody")

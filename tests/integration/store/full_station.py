@@ -3,39 +3,21 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 import sys
-from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import IO
 
 from examples.support.commands import station_command
 from roamcast.mh_agent import Message
 from roamcast.middleware.model.settings import MIB
 from roamcast.mss_station.runtime.disk_guard import DISK_LOW
 from roamcast.mss_station.testing import LocalGroup, wait_for
+from tests.integration.store.quick_station import launch
 
 BODIES = [bytes([number]) * 100_000 for number in range(90)]
 """More than the volume has room for."""
 DRAINED_BYTES = 5 * MIB // 2
 """An empty store, 1 MiB of free pages that it keeps, a partial step of shrinking, and one before its checkpoint."""
-
-QUICK_STATION = """
-import functools, sys
-from roamcast.mss_station import cli
-from roamcast.mss_station.config import settings
-from roamcast.mss_station.store import space, store
-settings.Settings = functools.partial(settings.Settings, collect_interval=100_000)
-space.SAMPLE_INTERVAL = store.SAMPLE_INTERVAL = 100_000
-sys.exit(cli.main(sys.argv[1:]))
-"""
-"""``mss-station`` with shorter intervals for garbage collection and shrinking."""
-
-
-def launch(arguments: Sequence[str], output: IO[bytes], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
-    command = [sys.executable, "-c", QUICK_STATION, *arguments]
-    return subprocess.Popen(command, stdout=output, stderr=output, env=environment)
 
 
 def is_full() -> bool:

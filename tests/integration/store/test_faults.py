@@ -47,6 +47,10 @@ def test_disk_full_on_a_small_volume(tmp_path: Path, child: str) -> None:
     run_on_small_volume(tmp_path, f"{__package__}.{module}", *options)
 
 
+def test_a_flood_is_refused_before_it_fills_a_small_volume(tmp_path: Path) -> None:
+    run_on_small_volume(tmp_path, f"{__package__}.full_queue", size_mib=96)
+
+
 def test_a_write_that_the_system_refuses(directory: Path) -> None:
     run = subprocess.run(
         [sys.executable, str(CHILDREN / "file_limit.py"), str(directory)], capture_output=True, text=True, timeout=60

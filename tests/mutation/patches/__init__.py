@@ -6,6 +6,7 @@ from tests.mutation.patches import (
     catch_up,
     failover,
     lifetimes,
+    limits,
     mobile_host,
     pair,
     protocols,
@@ -15,5 +16,17 @@ from tests.mutation.patches import (
     topics,
 )
 
-AREAS = (station_side, failover, topics, catch_up, lifetimes, mobile_host, pair, protocols, reference, regressions)
+AREAS = (
+    station_side,
+    failover,
+    topics,
+    catch_up,
+    lifetimes,
+    limits,
+    mobile_host,
+    pair,
+    protocols,
+    reference,
+    regressions,
+)
 MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}

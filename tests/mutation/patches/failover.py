@@ -317,7 +317,7 @@ MUTANTS = (
     ),
     Mutant(
         "given_counts_as_acknowledged",
-        "The backlog limit ignores what earlier sessions have delivered.",
+        "The age of a backlog ignores what earlier sessions have delivered.",
         Edit("middleware/state/stream.py", "from_acknowledged", "", "return record"),
     ),
     Mutant(

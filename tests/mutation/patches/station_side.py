@@ -402,7 +402,7 @@ MUTANTS = (
     ),
     Mutant(
         "slow_unbounded",
-        "The size limit of a backlog does not apply to an attached host.",
+        "An attached host that acknowledges nothing holds its queues for ever.",
         Edit(
             "middleware/custody/expiry.py",
             "Expiry._limit_exceeded",

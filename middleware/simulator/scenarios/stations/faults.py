@@ -62,6 +62,7 @@ class Adversary:
         self._repeat("wipes", options.wipes_count, self._wipe)
         self._repeat("leaves", options.leaves_count, self._leave)
         self._repeat("revocations", options.revocations_count, Revocations(self._seed, self._deployment).revoke)
+        self._repeat("expiries", options.expiries_count, self._operators.expire)
         self._repeat("enrolments", options.late_hosts, self._enrol)
         self._repeat("changes", options.changes_count, self._change)
         self._repeat("rights", options.rights_count, self._permissions.toggle)

@@ -1,4 +1,4 @@
-"""Operator actions on a running group: adding a station, retiring one, and declaring one lost.
+"""Operator actions on a running group: adding a station, retiring one, declaring one lost, and expiring a host.
 
 The operator repeats a request until it succeeds, also after the fault phase. The replicated configuration, which lists
 the stations that have ended, reaches each station after a delay and again after each start.
@@ -40,6 +40,13 @@ class Operators:
         self._spread_max = 10 * self._options.wired_delay
         for station in self._group.stations.values():
             station.on_group_effect = self.effect
+
+    def expire(self, rng: Random) -> None:
+        """Expire a random host at a random station, like `mss-station hosts expire`."""
+        station, host = self._group.stations[rng.choice(self._group.slots)], rng.choice(self._group.hosts)
+        if station.up:
+            self._trace.note("expire", host.name, station.slot)
+            station.put("expire_host", host.number)
 
     # ---- join ----
 

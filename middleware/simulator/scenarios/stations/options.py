@@ -115,9 +115,9 @@ class Options(RunOptions):
     collect_rows: int
     handoff_retry: int
     expiry: int
-    """Time after which an absent host expires; 0 = never."""
-    spool_bytes_max: int
-    """0 = no limit."""
+    """Time after which a host that is absent or does not read expires; 0 = never."""
+    expiries_count: int
+    """Times that an operator expires a host, at any station."""
     queue_max: int
     added_count: int
     """Stations that join."""
@@ -244,7 +244,6 @@ class Options(RunOptions):
             presence_grace=self.presence_grace,
             spool_grace=self.spool_grace,
             spool_behind_rows=self.spool_behind_rows,
-            spool_bytes_max=self.spool_bytes_max or 256 << 20,
             away_max=expires,
             ephemeral_away_max=min(expires, 60 * SECOND),
             collect_interval=self.collect_interval,
@@ -425,7 +424,7 @@ def _draw(scenario: str, source: Draw[Options]) -> dict[str, Any]:
         "collect_rows": pick("collect_rows", 3, 20, 1_000),
         "handoff_retry": pick("handoff_retry", 15 * MS, 60 * MS),
         "expiry": expiry,
-        "spool_bytes_max": 0 if group else pick("spool_bytes_max", *[0] * 15, 400),
+        "expiries_count": 0 if group else pick("expiries", *[0] * 15, 4),
         "queue_max": pick("queue_max", 3, 1_000, 1_000, 1_000),
         "skew": pick("skew", 0, 50 * MS, 5 * SECOND),
     }

@@ -61,7 +61,7 @@ class Simulation(Run[Options]):
         self.stations = self.group.stations
         self.hosts = self.group.hosts
         losses = Losses(self.group, options.copies) if options.lost_count else None
-        self.checker = DeliveryChecker(gaps_allowed=bool(options.expiry or options.spool_bytes_max), losses=losses)
+        self.checker = DeliveryChecker(gaps_allowed=bool(options.expiry or options.expiries_count), losses=losses)
         self.live = LiveOrder(options.live_skew)
         self.trace.listener = self.live.listener(self.checker.observe) if options.live else self.checker.observe
         self.deployment = Deployment(seed, options, self.world, self.trace, self.group, disk_faults)

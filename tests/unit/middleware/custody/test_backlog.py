@@ -1,4 +1,4 @@
-"""The backlog on disk: one copy for all hosts, paged reads, trimming, size limits, and bounded work per tick."""
+"""The backlog on disk: one copy for all hosts, paged reads, trimming, expiry, and bounded work per tick."""
 
 from __future__ import annotations
 
@@ -248,39 +248,26 @@ def test_entries_for_a_station_that_is_down_leave_the_full_log(duo):
     assert a.got == [*numbered(40), b"more"]
 
 
-# ---- the size limit ----
+# ---- an expiry by the operator ----
 
 
-@pytest.mark.rules("slow_unbounded", spool_bytes_max=1_000)
-def test_the_backlog_of_an_attached_host_is_discarded_at_the_size_limit(net, pair):
+@pytest.mark.parametrize("slot", [1, 2])
+def test_an_operator_discards_the_backlog_of_an_attached_host_at_any_station(net, pair, slot):
     """The host never acknowledges. The operator and the host are notified, and other hosts are unaffected."""
     a, b = pair
     b.write(bytes(600))
-    net.run(30 * SECOND)
-    assert "backlog-discarded" not in net.rejected()
     b.write(bytes(601))
+    net.run(40 * SECOND)
+    net.tick(slot, lambda core: core.expire_host(a.number))
     net.run(40 * SECOND)
     notices = [fault for fault in net.faults if isinstance(fault, Notice) and fault.event == "backlog-discarded"]
     assert [(n.level, n.fields["host"], n.fields["messages"]) for n in notices] == [("warning", "a", 2)]
-    assert notices[0].fields["bytes"] > 1_201 and "settings/spool-bytes-max" in notices[0].fields["cause"]
+    assert notices[0].fields["bytes"] > 1_201 and "operator" in notices[0].fields["cause"]
     assert a.frames(NoSession) and a.channel in net.closed and b.channel not in net.closed
     assert not any(net.backlog(slot) for slot in net.slots)
     a.arrive(1)
     b.write(b"new")
     assert a.got[2:] == [GAP, b"new"] and b.got[2:] == [b"new"]
-
-
-def test_the_size_limit_counts_only_the_hosts_own_backlog(make_net):
-    net = make_net(1, 2, spool_bytes_max=1_000)
-    a, b, w = (net.enrol(name) for name in "abw")
-    w.arrive(1)
-    for name in "ab":
-        w.write(bytes(700), to=name)
-    net.run(60 * SECOND)
-    assert net.cores[1].backlog_bytes > 1_400
-    for host in (a, b):
-        host.arrive(2)
-        assert host.got == [bytes(700)]
 
 
 # ---- bounded work ----

@@ -61,13 +61,6 @@ def test_a_broadcast_is_kept_for_the_last_absent_host_and_no_longer():
     assert not net.backlog(1)
 
 
-def test_a_growing_backlog_is_checked_out_of_turn():
-    net, writer, _, absent = fleet(100, spool_bytes_max=2_000)
-    writer.write(*[bytes(1_000)] * 3, to=absent[-1].name)
-    net.run(30 * SECOND)
-    assert net.cores[1].status()["expired_hosts"] == [absent[-1].name]
-
-
 def test_hosts_that_are_due_together_expire_together():
     net, writer, reader, absent = fleet(100, away_max=60 * SECOND, clock_settle=SECOND)
     writer.write(b"waits")

@@ -1,4 +1,4 @@
-"""Garbage collection, expiry by time and by size, and clock jumps."""
+"""Garbage collection, expiry, and clock jumps."""
 
 from __future__ import annotations
 
@@ -126,19 +126,6 @@ def test_no_host_expires_in_the_first_hour_after_a_start(duo):
     net.run(2 * HOUR)
     write(w)
     assert has_expired(net, a)
-
-
-def test_expiry_by_size(duo):
-    """The limit applies to each host's backlog, and the host is notified of a gap."""
-    net, a, w = duo(spool_bytes_max=1_000, spool_grace=SECOND)
-    a.cut()
-    for _ in range(5):
-        write(w, bytes(100), None)
-    assert not has_expired(net, a)
-    for _ in range(5):
-        write(w, bytes(100), None)
-    assert has_expired(net, a) and not kept(net, 1)
-    assert a.attach(2).gap
 
 
 def test_an_expired_host_can_return_at_any_later_time(duo):

@@ -167,7 +167,7 @@ def test_a_host_brings_its_spool_to_a_station_that_lacks_its_permission(net, cro
     assert a.got == [b"+t", b"news"]
 
 
-@pytest.mark.rules("expires_while_behind", spool_bytes_max=100)
+@pytest.mark.rules("expires_while_behind", away_max=10 * SECOND, clock_settle=0)
 def test_a_host_expires_only_by_a_limit_that_is_known_to_be_current(net, crowd):
     a, _, _, p = crowd
     a.cut()

@@ -24,9 +24,9 @@ class CheckingNet(Net):
         return effects
 
 
-def over_the_limit(count=1, **limit):
+def over_the_limit(count=1):
     """Return two stations, of which the first has begun a check for `count` absent hosts."""
-    net = CheckingNet(1, 2, **limit)
+    net = CheckingNet(1, 2, away_max=10 * SECOND, clock_settle=0)
     net.tick(1, lambda core: core.set_catch_up(CatchUpState(has_peers=True, may_lag=True)))
     sender = net.enrol("sender")
     sender.arrive(1)
@@ -46,18 +46,17 @@ def end_check(net):
 
 
 @pytest.mark.parametrize("is_raised", [False, True])
-@pytest.mark.parametrize(("name", "limit"), [("spool_bytes_max", 100), ("away_max", 10 * SECOND)])
-def test_the_limit_after_the_check_decides(name, limit, is_raised):
-    net = over_the_limit(clock_settle=0, **{name: limit})
+def test_the_limit_after_the_check_decides(is_raised):
+    net = over_the_limit()
     assert expired(net) == 0
     if is_raised:
-        net.cores[1].configure(replace(net.settings, **{name: 100 * limit}))
+        net.cores[1].configure(replace(net.settings, away_max=1_000 * SECOND))
     end_check(net)
     assert expired(net) == (0 if is_raised else 1)
 
 
 def test_many_hosts_share_two_checks_and_wait_for_no_further_collection():
-    net = over_the_limit(100, spool_bytes_max=100)
+    net = over_the_limit(100)
     end_check(net)
     assert 0 < expired(net) < 100
     end_check(net)
@@ -65,7 +64,7 @@ def test_many_hosts_share_two_checks_and_wait_for_no_further_collection():
 
 
 def test_a_check_does_not_cover_a_later_excess():
-    net = over_the_limit(spool_bytes_max=100)
+    net = over_the_limit()
     net.hosts["sender"].arrive(1)
     net.hosts["sender"].write(b"x" * 200, to=net.enrol("later").name)
     net.run(90 * SECOND)
@@ -76,7 +75,7 @@ def test_a_check_does_not_cover_a_later_excess():
 
 
 def test_denials_that_come_and_go_do_not_restart_the_check():
-    net = over_the_limit(spool_bytes_max=100)
+    net = over_the_limit()
     sender = net.hosts["sender"]
     configure(net)
     sender.arrive(1)

@@ -211,7 +211,7 @@ def test_the_record_ends_with_its_host(group):
 
 
 def test_the_paused_host_does_not_expire_for_the_backlog_that_it_cannot_read():
-    group = Group(spool_bytes_max=100)
+    group = Group(away_max=10 * SECOND, clock_settle=0)
     group.subscribe_and_move()
     group.p.write(b"x" * 200, to="a")
     group.run(120 * SECOND)

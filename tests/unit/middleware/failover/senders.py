@@ -27,6 +27,11 @@ def configure(net: Group, **changes: int) -> None:
         net.tick(slot, lambda core: core.configure(net.settings))
 
 
+def set_capacity(net: Group, capacity: int) -> None:
+    for core in net.cores.values():
+        core.set_capacity(capacity)
+
+
 def flood(host: Device, bodies: list[str], to: str | None) -> None:
     host.do(lambda core: core.submit_many([body.encode() for body in bodies], to, Kind.MAIL if to else Kind.BROADCAST))
 
@@ -37,7 +42,7 @@ def numbered(count: int, padding: str = "") -> list[str]:
 
 def warnings(net: Group) -> set[tuple[str, ...]]:
     notices = (fault for fault in net.faults if isinstance(fault, Notice) and fault.level != "info")
-    return {(notice.event, notice.fields["host"], notice.fields.get("setting", "")) for notice in notices}
+    return {(notice.event, notice.fields.get("host", ""), notice.fields.get("setting", "")) for notice in notices}
 
 
 def outcomes(host: Device) -> Counter[str]:

@@ -1,4 +1,4 @@
-"""The backlog limit and the expiry of absent hosts apply to exactly the hosts that have exceeded them."""
+"""Exactly the hosts that have been absent, or have acknowledged nothing, for too long expire."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import pytest
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Kind
-from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.stream import backlog_size
 from tests.unit.middleware.failover.group import COLLECTED
 
@@ -22,17 +22,6 @@ def publish(net, host, count):
     for _ in range(count):
         host.publish(BODY)
     net.run(COLLECTED)
-
-
-@pytest.mark.rules("topic_counted_in_full", spool_bytes_max=10_000)
-def test_messages_from_before_a_subscription_do_not_count_against_the_limit(net):
-    w, a = net.attach(w=1, a=2)
-    net.kill(3)  # the others keep every message
-    publish(net, w, 30)
-    net.run(net.cores[2].retention.due() - net.now - 20 * MS)
-    a.subscribe()
-    net.run(11 * SECOND)
-    assert (a.got, discarded(net)) == (["+t"], [])
 
 
 @pytest.mark.rules("topic_counted_in_full")
@@ -71,16 +60,77 @@ def test_a_refused_subscription_to_an_unknown_topic_does_not_end_the_broadcasts_
     assert a.got == ["-unknown", "broadcast"]
 
 
-@pytest.mark.rules("given_counts_as_acknowledged", spool_bytes_max=10_000)
-def test_a_host_that_reconnects_and_never_acknowledges_reaches_the_limit(net):
+SHORT = {"away_max": 100 * SECOND, "clock_settle": 0}
+
+
+@pytest.mark.rules("given_counts_as_acknowledged")
+def test_the_backlog_of_a_host_that_reconnects_includes_what_it_has_not_acknowledged(net):
     w, a = net.attach(w=1, a=2)
     a.acknowledges = False
     for slot in (3, 2, 3):
         for _ in range(6):
             w.send(BODY, to="a")
         a.move(slot)
-        net.run(COLLECTED)
-    assert discarded(net)[:1] == ["a"]
+    w.send(BODY, to="a")
+    net.run(COLLECTED)
+    station = net.cores[3].station
+    (record,) = station.records_of(a.number)
+    assert backlog_size(station, record)[0] == 19
+
+
+@pytest.mark.rules("slow_unbounded", **SHORT)
+def test_a_host_that_roams_and_never_acknowledges_expires(net):
+    w, a = net.attach(w=1, a=2)
+    a.acknowledges = False
+    w.send(BODY, to="a")
+    for slot in (3, 2, 3):
+        net.run(30 * SECOND)
+        a.move(slot)
+    net.kill(3)
+    net.start(3)
+    net.run(5 * SECOND)
+    assert not discarded(net)
+    net.wait_for(lambda: discarded(net) == ["a"], within=140 * SECOND)
+
+
+@pytest.mark.rules("slow_unbounded", **SHORT)
+def test_an_attached_host_that_acknowledges_nothing_expires_when_a_message_has_waited_long_enough(net):
+    w, a = net.attach(w=1, a=2)
+    a.acknowledges = False
+    net.run(200 * SECOND)
+    w.send(BODY, to="a")
+    net.run(99 * SECOND)
+    assert not discarded(net)
+    net.wait_for(lambda: "Discontinuity" in a.got, within=70 * SECOND)
+    assert discarded(net) == ["a"]
+
+
+@pytest.mark.rules("progress_ignored", **SHORT)
+def test_a_reader_that_makes_progress_never_expires_however_far_behind_it_is(net):
+    w, a = net.attach(w=1, a=2)
+    a.acknowledges = False
+    for number in range(5):
+        w.send(str(number), to="a")
+    for number in range(5):
+        net.run(90 * SECOND)
+        a.do(lambda core, number=number: core.ack(a.deliveries[number].token))
+    assert (a.got, discarded(net)) == (list("01234"), [])
+
+
+@pytest.mark.rules("no_time_for_first_ack", **SHORT)
+def test_a_host_that_returns_at_the_last_moment_has_time_to_acknowledge(net):
+    w, a = net.attach(w=1, a=2)
+    a.suspend()
+    w.send(BODY, to="a")
+    net.run(95 * SECOND)
+    a.acknowledges = False
+    a.boot(2)
+    for _ in range(10):
+        w.send("keeps the collections frequent", to="w")
+        net.run(5 * SECOND)
+    a.acknowledge()
+    net.run(200 * SECOND)
+    assert (a.got, discarded(net)) == ([BODY], [])
 
 
 @pytest.mark.rules("expiry_after_freeze", away_max=60 * SECOND, clock_settle=0)

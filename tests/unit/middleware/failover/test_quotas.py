@@ -21,6 +21,7 @@ from tests.unit.middleware.failover.senders import (
     numbered,
     outcomes,
     permit,
+    set_capacity,
     warnings,
 )
 
@@ -80,6 +81,17 @@ def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody():
     assert warnings(net) == {("sender-slowed", "w", "sender-rate")}
     net.run(61 * SECOND)
     assert net.cores[1].limited_senders() == [] and net.cores[1].uplink.slowed.size == 0
+
+
+def test_a_sender_saves_up_its_rate_for_a_burst_and_then_goes_on_evenly(monkeypatch):
+    monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", 5_000)
+    net = Group(1, sender_rate=10, sender_burst=20 * SECOND)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, numbered(300), "reader")
+    assert len(reader.got) == 200
+    for second in range(1, 9):
+        net.run(SECOND)
+        assert abs(len(reader.got) - 200 - 10 * second) <= 11
 
 
 def test_a_wait_longer_than_every_timeout_causes_no_reconnect():
@@ -191,10 +203,9 @@ def test_no_quota_applies_to_an_exempt_host():
 # ---- the backlog ----
 
 
-@pytest.mark.parametrize("quota", [0, 10_000])
 @pytest.mark.parametrize("kind", ["direct", "broadcast", "topic"])
-def test_only_the_quota_keeps_a_flood_from_destroying_other_mail(kind, quota):
-    net = Group(1, 2, spool_bytes_max=20_000, sender_backlog_max=quota)
+def test_a_flood_is_refused_at_the_quota(kind):
+    net = Group(1, 2, sender_backlog_max=10_000)
     w, ada, bob = net.attach(w=1, ada=2, bob=2)
     bob.subscribe()
     bob.suspend()
@@ -203,15 +214,78 @@ def test_only_the_quota_keeps_a_flood_from_destroying_other_mail(kind, quota):
         w.publish(KILOBYTE) if kind == "topic" else w.send(KILOBYTE, "bob" if kind == "direct" else None)
     net.run(3 * COLLECTED)
     bob.boot(2)
-    if quota:
-        assert bob.got == ["+t", "important", *[KILOBYTE] * 9] and outcomes(w) == {"stored": 9, "refused": 31}
-        assert ("sender-refused", "w", "sender-backlog-max") in warnings(net) and w.hellos == [1]
-    else:
-        assert "important" not in bob.got and ("backlog-discarded", "bob", "") in warnings(net)
+    assert bob.got == ["+t", "important", *[KILOBYTE] * 9] and outcomes(w) == {"stored": 9, "refused": 31}
+    assert ("sender-refused", "w", "sender-backlog-max") in warnings(net) and w.hellos == [1]
 
 
-def test_without_a_size_limit_a_host_expires_only_by_its_absence():
-    net = Group(1, spool_bytes_max=0, away_max=5 * COLLECTED, clock_settle=SECOND)
+def test_an_abandoned_subscriber_stops_only_its_topic():
+    net = Group(1, 2, sender_backlog_max=10_000)
+    w, gone, backend = net.attach(w=1, gone=2, backend=2)
+    gone.subscribe()
+    gone.suspend()
+    for _ in range(20):
+        w.publish(KILOBYTE)
+    net.run(COLLECTED)
+    assert outcomes(w) == {"stored": 9, "refused": 11}
+    for body in numbered(3, KILOBYTE):
+        w.publish(KILOBYTE)
+        w.send(body, "backend")
+    assert backend.got == numbered(3, KILOBYTE) and outcomes(w) == {"stored": 12, "refused": 14}
+    assert [(full["queue"], full["hosts"]) for full in net.cores[1].status()["full_queues"]] == [("topic t", ["gone"])]
+
+
+def test_many_queues_together_hold_less_than_twice_the_quota():
+    net = Group(1, sender_backlog_max=10_000)
+    w, *absent = net.attach(w=1, a=1, b=1, c=1, d=1, e=1)
+    sizes = []
+    for host in absent:
+        host.suspend()
+        flood(w, [KILOBYTE] * 12, host.name)
+        net.run(3 * COLLECTED)
+        sizes.append(len([kept for kept in net.backlog(1) if kept.audience == -host.number]))
+    assert sizes == [9, 5, 2, 1, 1] and net.cores[1].backlog_bytes < 20_000
+
+
+@pytest.mark.parametrize("kind", ["direct", "topic"])
+@pytest.mark.rules("read_counts_as_unread", sender_backlog_max=10_000)
+def test_what_has_been_read_uses_no_quota_while_a_station_is_down(net, kind):
+    w, backend = net.attach(w=1, backend=2)
+    backend.subscribe()
+    net.kill(3)
+    for _ in range(5):
+        for _ in range(8):
+            w.publish(KILOBYTE) if kind == "topic" else w.send(KILOBYTE, "backend")
+        assert set(outcomes(w)) == {"stored"} and not w.core.status()["outbox"]
+        net.run(COLLECTED)
+    assert net.cores[1].station.queues.bytes_of(w.number) > 40_000 and backend.got[1:] == [KILOBYTE] * 40
+
+
+@pytest.mark.rules("outage_unbounded", sender_backlog_max=10_000)
+def test_a_flood_that_is_read_waits_at_its_share_of_the_disk_until_the_station_returns(net):
+    w, other, backend = net.attach(w=1, other=1, backend=2)
+    set_capacity(net, 1_000_000)
+    net.kill(3)
+    flood(w, numbered(60, KILOBYTE), "backend")
+    net.run(8 * COLLECTED)
+    assert 25 <= len(backend.got) <= 30
+    other.send("goes on", "backend")
+    assert backend.got.pop() == "goes on"
+    net.start(3)
+    net.wait_for(lambda: outcomes(w) == {"stored": 60}, 8 * COLLECTED)
+
+
+def test_the_quota_holds_for_an_absent_recipient_while_a_station_is_down():
+    net = Group(1, 2, 3, sender_backlog_max=10_000)
+    w, bob = net.attach(w=1, bob=2)
+    bob.suspend()
+    net.kill(3)
+    flood(w, [KILOBYTE] * 20, "bob")
+    net.run(2 * COLLECTED)
+    assert outcomes(w) == {"stored": 9, "refused": 11}
+
+
+def test_a_host_expires_only_by_its_absence():
+    net = Group(1, away_max=5 * COLLECTED, clock_settle=SECOND)
     w, bob, gone = net.attach(w=1, bob=1, gone=1)
     bob.suspend()
     gone.suspend()
@@ -225,7 +299,7 @@ def test_without_a_size_limit_a_host_expires_only_by_its_absence():
 
 def test_a_sender_that_reads_no_refusals_waits_until_it_does(monkeypatch):
     monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
-    net = Group(1, spool_bytes_max=0, sender_backlog_max=2_000)
+    net = Group(1, sender_backlog_max=2_000)
     w, backend = net.attach(w=1, backend=1)
     permit(net, broadcast=[])
     w.acknowledges = False
@@ -237,19 +311,6 @@ def test_a_sender_that_reads_no_refusals_waits_until_it_does(monkeypatch):
     w.send("allowed", "backend")
     net.wait_for(lambda: backend.got == ["allowed"], 5 * COLLECTED)
     assert outcomes(w) == {"refused": 50, "stored": 1} and w.hellos == [1]
-
-
-def test_unread_refusals_do_not_stop_a_sender_while_backlogs_have_a_size_limit(monkeypatch):
-    monkeypatch.setattr(quotas, "REFUSAL_BYTES_MIN", 0)
-    net = Group(1, sender_backlog_max=2_000)
-    w, backend = net.attach(w=1, backend=1)
-    permit(net, broadcast=[])
-    w.acknowledges = False
-    backend.send("never acknowledged", "w")
-    flood(w, numbered(50), None)
-    w.send("allowed", "backend")
-    net.run(2 * COLLECTED)
-    assert backend.got == ["allowed"]
 
 
 def test_a_fast_sender_whose_messages_are_read_is_slowed_but_never_refused():
@@ -300,7 +361,7 @@ def test_random_traffic_roaming_and_crashes_respect_every_quota(seed, monkeypatc
     monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", 4_000)
     rng = random.Random(seed)
     quota = 8_000
-    net = Group(1, 2, 3, sender_rate=4, sender_byte_rate=2_000, sender_backlog_max=quota, spool_bytes_max=3 * quota)
+    net = Group(1, 2, 3, sender_rate=4, sender_byte_rate=2_000, sender_backlog_max=quota)
     *senders, bob = net.attach("w", w=1, v=2, bob=3)
     bob.suspend()
     sent: dict[Device, list[str]] = {sender: [] for sender in senders}
@@ -321,7 +382,10 @@ def test_random_traffic_roaming_and_crashes_respect_every_quota(seed, monkeypatc
             bob.suspend()
         net.run(rng.randrange(6 * SECOND))
         for core in net.cores.values():
-            assert all(core.station.queues.bytes_of(each.number) <= quota + 200 for each in senders)
+            assert all(core.station.queues.bytes_of(each.number) <= 2 * quota for each in senders)
+            assert all(
+                size <= quota + 200 for each in senders for size in core.station.queues.sums_of(each.number).values()
+            )
     net.wait_for(lambda: not any(sender.core.status()["outbox"] for sender in senders), 600 * SECOND)
     assert_counts_match_the_disks(net)
     bob.boot(3)

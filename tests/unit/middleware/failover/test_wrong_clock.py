@@ -58,9 +58,8 @@ def test_doubt_delays_only_new_sessions_and_messages_with_a_lifetime():
 
 
 @pytest.mark.parametrize("state", [WRONG, IN_DOUBT])
-@pytest.mark.parametrize("limit", [{"away_max": 15 * SECOND}, {"spool_bytes_max": 1}])
-def test_no_host_expires_until_the_clock_is_trusted(state, limit):
-    net = Group(1, 2, 3, clock_settle=0, **limit)
+def test_no_host_expires_until_the_clock_is_trusted(state):
+    net = Group(1, 2, 3, clock_settle=0, away_max=15 * SECOND)
     a, w = net.attach(a=1, w=3)
     a.suspend()
     judge(net, state)

@@ -50,7 +50,7 @@ def test_settings_take_python_values(admin: Admin) -> None:
         admin.settings.set(name, value)
         assert admin.settings.get(name).text == text and admin.settings.get(name).is_set
     with pytest.raises(UsageError, match="not a duration"):
-        admin.settings.set("spool-bytes-max", timedelta(hours=1))
+        admin.settings.set("retain-bytes", timedelta(hours=1))
     assert "microseconds" in admin.settings.set("away-max", 86_400_000).warnings[0]
     assert admin.settings.set("may-broadcast", "@staff").unknown == {"settings/may-broadcast": ("@staff",)}
     assert admin.settings.reset("away-max").keys == ("settings/away-max",)

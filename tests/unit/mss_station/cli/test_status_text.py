@@ -35,7 +35,7 @@ def test_the_party_that_garbage_collection_waits_for(slot: int, text: str) -> No
 
 def test_many_expired_hosts_take_one_short_line() -> None:
     totals = {"enrolled": 10_000, "attached": 0, "absent": 0, "with_backlog": 0, "expired": 10_000}
-    status = {"host_totals": totals, "holds": {"count": 0}, "pending": [], "limited_senders": []}
+    status = {"host_totals": totals, "holds": {"count": 0}, "pending": [], "limited_senders": [], "full_queues": []}
     _, line = host_lines({**status, "expired_hosts": [f"h{number}" for number in range(20)]})
     assert line.endswith(", h8, h9 and 9990 more (see --json)")
     assert len(list(host_lines({**status, "expired_hosts": []}))) == 1

@@ -50,7 +50,7 @@ def test_every_setting_is_described() -> None:
     [
         ("away-max", "14d", 14 * DAY),
         ("away-max", "5000000", 5 * SECOND),
-        ("spool-bytes-max", "1GiB", 1 << 30),
+        ("recipient-backlog-max", "1GiB", 1 << 30),
         ("window-entries", "7", 7),
         ("log-level", "debug", "debug"),
         ("spacing-us", "0", 0),
@@ -58,7 +58,7 @@ def test_every_setting_is_described() -> None:
         ("copies", "2", 2),
         ("copies", " Auto", "auto"),
         ("away-max", "2 Weeks", 14 * DAY),
-        ("spool-bytes-max", "256MB", 256_000_000),
+        ("recipient-backlog-max", "256MB", 256_000_000),
         ("retain-rows", "2_000_000", 2_000_000),
         ("presence", "Yes", "on"),
         ("failover", "true", "on"),

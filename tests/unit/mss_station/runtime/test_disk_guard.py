@@ -10,7 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from roamcast.middleware.model.settings import MIB
-from roamcast.mss_station.runtime.disk_guard import DISK_LOW, MOVE_COPIES, SMALL_STORE_BYTES, DiskGuard
+from roamcast.middleware.state.queue_room import MOVE_COPIES
+from roamcast.mss_station.runtime.disk_guard import DISK_LOW, SMALL_STORE_BYTES, DiskGuard
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.mss_station.store.reserve import RESERVE_BYTES, Reserve
 from roamcast.mss_station.system.metrics import Metrics
