@@ -42,6 +42,7 @@ from roamcast.mh_agent.options import (
 from roamcast.mh_agent.receipt import Receipt
 from roamcast.mh_agent.runtime import Runtime
 from roamcast.mh_agent.status import Status
+from roamcast.mh_agent.subscription_query import SubscriptionQuery
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -385,7 +386,7 @@ class Agent:
         return self._submit(payload_of(body, headers, key), key[0], Kind.MAIL, deadline, ttl, idempotency_key)
 
     def subscribe(self, topic: str) -> Receipt:
-        """Subscribe to `topic`. The subscription lasts across moves and restarts.
+        """Subscribe to `topic`. The subscription belongs to the host: it outlasts moves, restarts and a lost state.
 
         The request is queued like a message. A `Subscription` event marks the point from which the topic's messages are
         delivered, or reports a refusal. The topic's retained message follows it, also when the call is repeated.
@@ -419,6 +420,27 @@ class Agent:
             Error: As for `broadcast`.
         """
         return self._submit(b"", topic, Kind.UNSUB)
+
+    def subscriptions(self, timeout: float = 30.0) -> list[str]:
+        """Ask a station for this host's subscriptions, including those that it made on an earlier device.
+
+        The answer includes every earlier call of `subscribe` and `unsubscribe`, so it waits for the messages that were
+        queued before this call.
+
+        Args:
+            timeout: Seconds to wait for the answer.
+
+        Returns:
+            The sorted names, as `subscribe` and `unsubscribe` take them.
+
+        Raises:
+            TimeoutError: No station answered in time, for example because the agent is offline or suspended.
+            AgentEnded: The host's membership has ended.
+            AgentClosed: The agent is closed.
+        """
+        query = SubscriptionQuery(self._driver)
+        self.wait_for(query.is_over, timeout)
+        return query.result()
 
     def flush(self, timeout: float | None = None) -> bool:
         """Wait until a station has answered every message queued before this call, including those of earlier runs.
@@ -669,7 +691,7 @@ class Agent:
         """Continue after another device or program with this host's credential has replaced this agent.
 
         The host becomes a new incarnation, which replaces the other one in turn; so let a person decide. It gets a
-        `StateLost` event and must subscribe again. Messages that were never sent are `pending` again, under new keys.
+        `StateLost` event. Messages that were never sent are `pending` again, under new keys.
         If this state is a restored backup, the original may have sent them already.
         It attaches, also if it was suspended. This does nothing if the agent was not replaced.
 

@@ -54,6 +54,7 @@ from roamcast.mh_agent.receipt import Receipt, ReceiptState
 from roamcast.mh_agent.runtime import INTERRUPTED_CLOSE_S, Runtime
 from roamcast.mh_agent.state.group_commit import Submission
 from roamcast.mh_agent.status import Status
+from roamcast.mh_agent.subscription_query import SubscriptionQuery
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
@@ -310,6 +311,12 @@ class AsyncAgent:
     async def unsubscribe(self, topic: str) -> Receipt:
         """Cancel the subscription to `topic`, like `Agent.unsubscribe`."""
         return await self._send(b"", topic, Kind.UNSUB)
+
+    async def subscriptions(self, timeout: float = 30.0) -> list[str]:
+        """Ask a station for this host's subscriptions, like `Agent.subscriptions`."""
+        query = await self._call(SubscriptionQuery, self._runtime.driver)
+        await self._until(lambda: self._call(query.is_over), timeout)
+        return await self._call(query.result)
 
     async def flush(self, timeout: float | None = None) -> bool:
         """Wait up to `timeout` seconds until no earlier message is pending, like `Agent.flush`."""

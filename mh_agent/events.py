@@ -253,8 +253,8 @@ class Discontinuity(_Notice):
 class StateLost(_Notice):
     """The agent's state was lost or rolled back, and the host continues as a new incarnation.
 
-    It has no subscriptions, except on the first device with a key from `mss-station hosts rekey`, which takes them
-    over. Messages around this point in the stream may be missing or duplicated.
+    The host keeps its subscriptions, which `Agent.subscriptions` lists, and the messages that wait for it. Messages
+    around this point in the stream may be missing or duplicated.
     """
 
 

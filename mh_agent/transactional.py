@@ -67,10 +67,6 @@ class TransactionalAgent(Agent):
         """
         self._driver.on_rollback = callback
 
-    def keep_subscriptions(self) -> None:
-        """Keep the subscriptions and their waiting messages after a rollback."""
-        self._driver.tick(AgentCore.keep_subscriptions)
-
     def save_stations(self, listed: Sequence[StationAddress]) -> None:
         """Save the credential's stations during a session, unless the state has a list.
 

@@ -56,6 +56,9 @@ HEADER_BYTES_MAX = 8 << 10
 ENDED_MAX = 1_000
 """Ended subscriptions that have not been reported to their host yet."""
 
+LISTED_MAX = 4_096
+"""Subscriptions in one PONG. With the longest names, they still fit in a frame."""
+
 VALUES_MAX = 4_096
 """Retained messages in one part of a snapshot."""
 

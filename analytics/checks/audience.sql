@@ -1,4 +1,5 @@
--- Checks that a host receives only messages that exist and are meant for it.
+-- Checks that a host receives only messages that exist and are meant for it, and that a new device keeps its
+-- subscriptions.
 --
 -- Deliveries from a station's order are derived from the audience, so only spools and journals can show another one.
 
@@ -138,3 +139,34 @@ SELECT * FROM {{ ref('unsubscribed') }} WHERE NOT is_unknown
 -- Finds a lack of evidence: a host received a topic message, and may have subscribed before the logs begin.
 -- Example: the logs begin with bob's fifth session, and show no SUB of his. His journal has ada's message on news.
 SELECT 'undecided' AS severity, * FROM {{ ref('unsubscribed') }} WHERE is_unknown
+
+-- check inheritance_differs if any('inheritances', 'former <> 0') and any('changes')
+-- says the new device of host {host} {difference} on {topic:topic}, according to station {station}
+-- Finds a new device that lacks a subscription of the former one, or has one that the former one had cancelled. What
+-- counts is the former device's last change on the topic that the station had ordered when it wrote the JOIN entry. A
+-- subscription that a station has or may have ended need not be inherited. The joins of releases up to 0.6.0 have no
+-- `inherited` event, and need not inherit anything.
+-- Example: bob subscribes to news and reinstalls his app, and no `subscribed` event follows the `inherited` event.
+WITH last_changes AS (
+    SELECT i.client, i.host, i.incarnation, i.station, i.wall, f.client AS former, c.topic,
+        max_by(c.change, c.turn) AS change, max_by(c.is_sub, c.turn) AS is_sub, bool_or(c.is_contested) AS is_contested,
+        bool_or(array_contains(i.ended_topics, c.topic)) AS has_ended
+    FROM {{ ref('inheritances') }} i
+    JOIN {{ ref('clients') }} f ON f.host = i.host AND f.incarnation = i.former
+    JOIN {{ ref('changes') }} c ON c.client = f.client
+    JOIN {{ ref('change_ids') }} k ON k.client = c.client AND k.topic = c.topic AND k.change = c.change
+    WHERE i.former <> 0 AND i.wall >= {{ unaudited_from }} AND {{ n_of('k.id') }} <= {{ item('i.delivered', slot_of('k.id')) }}
+    GROUP BY i.client, i.host, i.incarnation, i.station, i.wall, f.client, c.topic)
+SELECT DISTINCT c.client, c.station, c.change AS message, c.wall, c.topic,
+    if(c.is_sub, 'lacks the subscription', 'has a cancelled subscription') AS difference,
+    '{{ 'undecided' if gap_ends or lost else 'violation' }}' AS severity
+FROM last_changes c
+LEFT JOIN {{ ref('subscribed_events') }} s
+    ON s.host = c.host AND s.incarnation = c.incarnation AND s.topic = c.topic AND s.station = c.station AND s.seg <> 0
+{% if any('logged_ends') %}
+ANTI JOIN {{ ref('logged_ends') }} e ON e.client = c.former AND NOT e.is_seen AND e.topic IN (0, c.topic)
+{% endif %}
+{% if any('subscription_ends') %}
+ANTI JOIN {{ ref('subscription_ends') }} x ON x.client = c.former AND x.topic = c.topic AND x.change = c.change
+{% endif %}
+WHERE c.is_sub = (s.host IS NULL) AND NOT c.has_ended AND NOT c.is_contested

@@ -15,22 +15,32 @@ FROM (
     WHERE s.seg = 0)
 WHERE id > lowest
 
+-- table inheritances if any('inherited_events')
+-- One row for each `inherited` event, which releases from 0.7.0 on log with a JOIN entry. If a device has joined at two
+-- stations at once, the list of the lower join order `is_superseded`, unless the other JOIN entry inherits nothing.
+SELECT c.client, i.*, max(if(i.former <> 0, i.join_order, 0)) OVER (PARTITION BY c.client) > i.join_order AS is_superseded
+FROM {{ ref('inherited_events') }} i JOIN {{ ref('clients') }} c ON c.host = i.host AND c.incarnation = i.incarnation
+
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
 -- One row for each change of a subscription that the logs or the carried state show, by client and topic. `change` is
 -- the id of its message and `number` the client's sequence number. Station # ordered it at position# and wall#.
 --
 -- A `subscribed` event supplies a SUB from before the log (`is_carried`). Its number is 0 unless a station has ordered
--- it for this incarnation. Such an event also supplies a SUB that a new incarnation inherits after a new key, which
--- precedes all of that incarnation's own changes. A change that every station suppressed is left out, because it
--- repeats one that an earlier night has settled.
+-- it for this incarnation. A change that every station suppressed is left out, because it repeats one that an earlier
+-- night has settled.
+--
+-- Such an event also supplies a SUB that a new incarnation inherits, which precedes all of its own changes. After an
+-- `inherited` event, that SUB keeps the positions of its entry (`is_inherited`). Older releases put it in force from the
+-- start. Once the JOIN entry is settled, the carried state says which of these SUBs still count.
 --
 -- A SUB from before the logs precedes all the logged changes. If a station ordered a change during a gap in its log,
 -- the position is unknown. A SUB then counts from the restatement on and any other change from the start, so that no
 -- delivery is assumed that may not have happened. That holds also if only the restatement shows the SUB.
+{% set has_heirs = any('inheritances') %}
 WITH sources AS (
     SELECT x.client, x.addressee AS topic, x.message AS change, x.number, x.kind = {{ Kind.SUB }} AS is_sub, x.place,
         x.is_settled OR x.repeats_settled AS is_settled, x.is_contested, false AS is_carried, x.is_backlog,
-        {{ each('x.wall#') }},
+        false AS is_inherited, {{ each('x.wall#') }},
         {% for slot in slots %}
         coalesce(x.position{{ slot }}
             {% for r in repairs if r.station == slot %}
@@ -47,9 +57,10 @@ WITH sources AS (
     UNION ALL
     SELECT c.client, s.topic, coalesce(x.message, {{ id('s.slot', 's.n') }}),
         coalesce(x.number, {{ 'u.number, ' if repairs }}0), true,
-        coalesce(x.place, 0), coalesce(x.is_settled, true), false, true, false, {{ each('NULL') }}
+        coalesce(x.place, 0), coalesce(x.is_settled, {{ 'p.is_settled, ' if has_heirs }}true), false, true, false,
+        {{ 'p.id IS NOT NULL' if has_heirs else 'false' }}, {{ each('p.wall#' if has_heirs else 'NULL') }}
         {% for slot in slots %}
-        , coalesce(CAST(NULL AS BIGINT)
+        , coalesce({{ 'p.position' ~ slot if has_heirs else 'CAST(NULL AS BIGINT)' }}
             {% for r in repairs if r.station == slot %}
             , if(u.n > t.lowest AND u.n <= {{ lookup('u.slot', r.ordered, 0) }}, {{ r.first_position }}, NULL)
             {% endfor %})
@@ -61,6 +72,13 @@ WITH sources AS (
     {% endif %}
     LEFT JOIN {{ ref('all_entries') }} x ON x.id = {{ id('s.slot', 's.n') }} AND x.scope = {{ TO_SENDER }}
         AND x.client = c.client
+    ANTI JOIN (SELECT client, slot FROM {{ ref('all_entries') }} WHERE kind = {{ Kind.JOIN }} AND is_settled) j
+        ON j.client = c.client AND j.slot = s.station AND s.seg <> 0
+    {% if has_heirs %}
+    ANTI JOIN {{ ref('inheritances') }} o ON o.client = c.client AND o.station = s.station AND o.is_superseded AND s.seg <> 0
+    LEFT JOIN (SELECT DISTINCT client FROM {{ ref('inheritances') }}) h ON h.client = c.client
+    LEFT JOIN {{ ref('all_entries') }} p ON p.id = {{ id('s.slot', 's.n') }} AND p.kind = {{ Kind.SUB }} AND p.client <> h.client
+    {% endif %}
     {% if repairs %}
     LEFT JOIN {{ ref('unlogged_subs') }} u
         ON u.host = s.host AND u.incarnation = s.incarnation AND u.slot = s.slot AND u.n = s.n
@@ -68,7 +86,8 @@ WITH sources AS (
     {% endif %})
 SELECT client, topic, change, max(number) AS number, bool_or(is_sub) AS is_sub, max(place) AS place,
     bool_or(is_settled) AS is_settled, bool_or(is_contested) AS is_contested, bool_or(is_carried) AS is_carried,
-    bool_or(is_backlog) AS is_backlog, {{ each('min(position#) AS position#, min(wall#) AS wall#') }}
+    bool_or(is_backlog) AS is_backlog, bool_or(is_inherited) AS is_inherited,
+    {{ each('min(position#) AS position#, min(wall#) AS wall#') }}
 FROM sources
 GROUP BY client, topic, change
 
@@ -209,10 +228,10 @@ WINDOW later AS (PARTITION BY c.client, c.topic ORDER BY c.turn DESC ROWS BETWEE
 --
 -- A station that writes no restatements may be too old to log that event, so the notice of a gap counts for it too.
 -- After the loss of a station, such a notice may merely report that loss, and does not count. The same holds just
--- before midnight, when the loss may not be logged yet.
+-- before midnight, when the loss may not be logged yet, and for a new device, which keeps what it has inherited.
 SELECT session, client, epoch, station, wall
 FROM {{ ref('logged_sessions') }}
-WHERE gap AND seen AND {{ 'false' if lost else 'wall < ' ~ margin_start }}
+WHERE gap AND seen AND opening <> {{ JOINED_AT }} AND {{ 'false' if lost else 'wall < ' ~ margin_start }}
     AND NOT {{ among('station', restatements | map(attribute='station') | unique | list) }}
 {% if any('logged_ends') %}
 UNION

@@ -98,6 +98,7 @@ BY_EVENT = {
 TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector", "floor"), (SLOT_MAX, N_MAX)) | {
     "past": (SLOT_MAX, STAMP_MAX),
     "closed": (SLOT_MAX, SLOT_MAX, N_MAX),
+    "ended_topics": (_topic[1],),
 }
 """The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 

@@ -36,6 +36,7 @@ CARRIED_EVENTS = (
     events.LOSSY,
     events.BODY_LOST,
     events.SUBSCRIBED,
+    events.INHERITED,
     events.ENDED,
     events.POSTED,
     events.ARRIVED,

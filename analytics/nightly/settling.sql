@@ -391,12 +391,12 @@ covered AS (
     FROM {{ ref('change_ids') }} ANTI JOIN {{ ref('next_backlog') }} USING (client, id)
     WHERE {{ n_of('id') }} < {{ lookup(slot_of('id'), settled, 0) }}),
 aged AS (
-    SELECT c.client, c.topic, c.change, c.turn, c.is_sub,
+    SELECT c.client, c.topic, c.change, c.turn, c.is_sub, c.is_inherited,
         (s.change IS NOT NULL OR (c.is_carried AND c.is_settled AND NOT c.is_backlog))
             AND {{ each('coalesce(c.position# < u.position#, true)', ' AND ') }} AS is_old
     FROM {{ ref('changes') }} c LEFT JOIN covered s USING (client, topic, change) CROSS JOIN unsettled u),
 ranked AS (SELECT *, max(if(is_old, turn, NULL)) OVER (PARTITION BY client, topic) AS last_old FROM aged)
-SELECT c.client, c.topic, c.change, c.is_old
+SELECT c.client, c.topic, c.change, c.is_old, c.is_inherited
 FROM ranked c
 {% if any('subscription_ends') %}
 LEFT JOIN {{ ref('subscription_ends') }} x USING (client, topic, change)
@@ -410,10 +410,19 @@ WHERE NOT c.is_old OR (c.turn = c.last_old AND c.is_sub
     {% endif %})
 
 -- query carried_subscribed if any('needed_changes')
--- One row for each entry of each old SUB that the next night needs, as a `subscribed` event.
+-- One row for each entry of each old or inherited SUB that the next night needs, as a `subscribed` event.
 SELECT {{ slot_of('id') }} AS station, 0 AS wall, client, topic, {{ slot_of('id') }} AS slot, {{ n_of('id') }} AS n
-FROM {{ ref('needed_changes') }} JOIN {{ ref('change_ids') }} USING (client, topic, change) WHERE is_old
+FROM {{ ref('needed_changes') }} JOIN {{ ref('change_ids') }} USING (client, topic, change) WHERE is_old OR is_inherited
 ORDER BY client, topic, slot, n
+
+-- query carried_inherited if any('inheritances') and any('needed_changes')
+-- One row for each client with an inherited SUB whose positions still matter, as an `inherited` event that names no
+-- former incarnation, because it has been checked.
+SELECT station, wall, client, join_order, 0 AS former, delivered, ended_topics
+FROM {{ ref('inheritances') }}
+SEMI JOIN (SELECT client FROM {{ ref('needed_changes') }} WHERE is_inherited AND NOT is_old) n USING (client)
+WHERE NOT is_superseded
+ORDER BY client, join_order, station
 
 -- query carried_ended if any('changes') and (any('logged_ends') or any('subscription_ends'))
 -- One row for each end of a subscription that the next night needs, as an `ended` event. An end is carried as it was

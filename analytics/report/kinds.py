@@ -89,6 +89,11 @@ KINDS: dict[str, Kind] = {
         _REPORT,
         HOST,
     ),
+    "inheritance_differs": Kind(
+        "Subscriptions changed by a new device",
+        "A new device did not start with the subscriptions of its host, so it lacks or gets that topic's messages.",
+        "Let the app subscribe or unsubscribe again. " + _REPORT,
+    ),
     "state_repaired": Kind(
         "Not checked on earlier days",
         "The audit's state lacked a host or a subscription that the stations have, so earlier days did not check it.",

@@ -52,6 +52,7 @@ LEADS = {
     "live_not_meant": _NOT_MEANT,
     "not_owed": "{who} received {message}, which is older than its enrolment",
     "not_subscribed": "{who} received {message} without a subscription",
+    "inheritance_differs": "the new device of {who} did not start with its subscriptions",
     "subscription_unknown": "{who} received {message}, and no log shows its subscription",
     "mail_waiting": "{who} has not yet received {message}",
     "live_late": "{who} received {message} after its deadline",

@@ -20,7 +20,7 @@ from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, en
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import HLC_LIMIT, StationState
-from roamcast.middleware.state.stream import acked_vector
+from roamcast.middleware.state.stream import acked_vector, is_change
 
 JOINS_MAX = 4
 """The limit on unconfirmed joins per host name, so that a host cannot fill the store with incarnations."""
@@ -42,7 +42,7 @@ class _Start:
     gap: bool = False
     """True if some messages before `base` are missing."""
     skips: bool = False
-    """True if the stream starts at the end of the log instead, with a gap and without subscriptions."""
+    """True if the stream starts at the end of the log instead, with a gap."""
 
 
 def refuse_replaced(station: StationState, channel: Channel, host: int, hello: Hello) -> None:
@@ -170,7 +170,7 @@ class Arrival:
         return start if is_known or start.skips else None
 
     def _inherited_start(self, attempt: Attempt, state: HostState) -> _Start:
-        """Return the start for a later incarnation of a name: the backlog of the newest one, without its topics."""
+        """Return the start for a later incarnation of a name: the backlog of the newest one."""
         station = self.station
         start = _Start((), [], gap=state.stage is Stage.SPOOLED)
         for older in station.records_of(attempt.host_id.number):
@@ -178,7 +178,8 @@ class Arrival:
                 start.base = merged(start.base, acked_vector(station, older))
                 if start.gap and older.moved_to is None and not older.tokens:
                     unread = (one.item for one in older.spool if one.position > older.stream.acked_cursor)
-                    start = _Start(merged(start.base, older.stream.base), [item for item in unread if not item.topic])
+                    messages = [item for item in unread if not (item.topic and is_change(item))]
+                    start = _Start(merged(start.base, older.stream.base), messages)
         start.skips = state.stage is Stage.PROVISIONAL or self._has_expired(state, start.base)
         return start
 

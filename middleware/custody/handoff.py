@@ -74,11 +74,10 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import ACK, HANDOFF
 from roamcast.middleware.model.effects import Reject, SendPeer
-from roamcast.middleware.model.host_state import HostProgress, Stage
+from roamcast.middleware.model.host_state import Stage
 from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, enrolling_slot, merged
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.model.writes import DropRecord, PutRecord, SpoolMove, Write
-from roamcast.middleware.state.host_rules import binding_payload
 from roamcast.middleware.state.record import Record, SpoolEntry
 from roamcast.middleware.state.station import StationState
 
@@ -281,9 +280,7 @@ class Handoff:
             station.bind(enrolment, request.host_id)
             moved = [SpoolMove(old_key, enrolment.key)] if enrolment.spool else []
             writes = [PutRecord(enrolment.image()), *moved, DropRecord(old_key)]
-        rekeys = station.rekeys.get(host, 0)
-        body = binding_payload(station.registry.state(host), HostProgress(*request.host_id), rekeys, inherits=False)
-        station.write_row(Kind.BIND, *request.host_id, *writes, body=body)
+        station.write_row(Kind.BIND, *request.host_id, *writes)
         return self.answer(asker, request)
 
     def _may_have_rival(self, host: int, enrolment: Record | None) -> bool:

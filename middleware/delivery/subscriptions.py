@@ -12,14 +12,15 @@ A station with peers first makes sure that the permission is not merely missing 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
+from dataclasses import replace
 
 from roamcast.middleware.delivery.denials import Denials, Subs
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.delivery.unexplained import Unexplained
 from roamcast.middleware.model.effects import Channel
-from roamcast.middleware.model.host_frames import Unsubscribed
-from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage
+from roamcast.middleware.model.host_frames import Pong, Unsubscribed
+from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage, unpack_progress
 from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, SpoolItem, is_wildcard, owner_of, wildcard_of
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import UnexplainedKey, Write
@@ -102,10 +103,19 @@ class Subscriptions:
         topics = self._by_channel.get(channel, ())
         return topic in topics or len(topics) < limit
 
-    def names(self, record: Record) -> Iterator[str]:
-        """Return the names of the topics to which the host is subscribed at the end of the log."""
-        subs = stream.subs_after(self.station, record, self.station.table.last_position)
-        return (self.station.topic_name(topic) for topic in sorted(subs))
+    def names(self, record: Record) -> list[str]:
+        """Return the sorted names of the topics to which the host is subscribed at the end of the log."""
+        station = self.station
+        topics: Iterable[int] = stream.subs_after(station, record, station.table.last_position)
+        if not station.is_current(record.host_id):  # its JOIN entry waits for a second copy
+            for row in station.table.waiting():
+                if row.kind is Kind.JOIN and (row.host, row.incarnation) == record.host_id and row.item:
+                    topics = unpack_progress(row.item)[0].inherited[::3]
+        return sorted(map(station.topic_name, topics))
+
+    def answer(self, record: Record, query: int, pong: Pong) -> Pong:
+        """Return `pong`, with the host's subscriptions if its PING had a `query`."""
+        return replace(pong, query=query, topics=tuple(self.names(record))) if query else pong
 
     def _end(self, channel: Channel, topic: int) -> None:
         if topic in self._by_channel[channel]:
@@ -134,7 +144,7 @@ class Subscriptions:
             self.revoke_denied(row.host)
 
     def state_changed(self, host_id: HostId, before: HostState) -> None:
-        """Apply the delivered end or migration of subscriptions to the host's session, if it has one here."""
+        """Apply the delivered end, inheritance or migration of subscriptions to the host's session here."""
         station = self.station
         state = station.registry.state(host_id.number)
         fresh = [end for topic, end in state.ended.items() if before.ended.get(topic) != end]

@@ -339,9 +339,10 @@ class AgentCore:
         self._session.outbox.withdraw(first)
         self.keys.withdraw(first)
 
-    def keep_subscriptions(self) -> None:
-        """Let later incarnations ask for the host's subscriptions, and so for the topic messages that wait for it."""
-        self._identity.keeps_subscriptions = True
+    def list_subscriptions(self) -> int:
+        """Ask a station for the host's subscriptions. Return the number for `session.listing`. Raises AgentEnded."""
+        self._check_member()
+        return self._session.listing.ask(self._session.outbox.highest)
 
     def save_lazy_facts(self) -> None:
         """Save in this tick what could wait for the next fact, such as the confirmation of messages."""

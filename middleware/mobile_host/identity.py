@@ -10,7 +10,6 @@ from roamcast.middleware.mobile_host.effects import StateLost
 from roamcast.middleware.mobile_host.optional_facts import expiring
 from roamcast.middleware.mobile_host.session import Session
 from roamcast.middleware.mobile_host.state import NewIncarnation, Queued
-from roamcast.middleware.model.host_frames import HEIR_MARK
 
 
 class Identity:
@@ -21,8 +20,6 @@ class Identity:
     ) -> None:
         self.renewed = False
         """Whether the incarnation was replaced and has not had a session yet."""
-        self.keeps_subscriptions = False
-        """Whether a new incarnation asks for the subscriptions of the one that it replaces."""
         self._enrolled_at = enrolled_at
         self._effects = effects
         self._session = session
@@ -48,8 +45,6 @@ class Identity:
         incarnation = 0
         while incarnation == 0:
             incarnation = self._rng.getrandbits(64)
-        if self.keeps_subscriptions:
-            incarnation = HEIR_MARK << 32 | incarnation & 0xFFFFFFFF
         outbox = self._session.outbox
         unknown, moved = outbox.renumber(last_number)
         self._attachment.last = self._enrolled_at

@@ -19,6 +19,7 @@ from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, Stat
 from roamcast.middleware.mobile_host.idempotency import IdempotencyKeys
 from roamcast.middleware.mobile_host.inbox import Inbox
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
+from roamcast.middleware.mobile_host.listing import Listing
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
 from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, Stable
@@ -101,6 +102,7 @@ class Session:
         self.outcomes = Outcomes(image, self.outbox, effects)
         self.keys = IdempotencyKeys(image, settings.idempotency_keys, self.outbox, effects)
         self.liveness = Liveness(settings)
+        self.listing = Listing()
         self.is_open = False
         self.is_station_alone = False
         """Whether a session is open at the group's only station; see `resume_token.py`."""
@@ -165,7 +167,7 @@ class Session:
         self.is_open = True
         self.is_station_alone = frame.is_alone
         self.opened_at = self.now
-        self.pongs = 0
+        self.pongs = self.listing.sent = 0
         self.backlog_end = None
         self._epoch = frame.epoch
         self._refusals.clear()
@@ -219,6 +221,7 @@ class Session:
         """Start a new incarnation, which has no session and no acknowledged position."""
         self.incarnation = incarnation
         self.inbox.renew()
+        self.listing.renew(self.outbox.highest)
         self._saved_cursor = 0
         self._cursor_dirty = False
 
@@ -303,6 +306,7 @@ class Session:
         if self._live_uplink.barrier.pending or self._live_pause.pending:
             self.ping()
         self.outbox.replicated(frame.safe)
+        self.listing.receive(frame)
         self._keep_proof(frame.proof)
         self.liveness.limit_idle_ping(frame.ping_max * SECOND, self.now)
         if frame.stable and self.inbox.repeats.forget(frame.stable):
@@ -586,7 +590,8 @@ class Session:
     def ping(self, timeout: int | None = None) -> None:
         """Send PING; `timeout` (microseconds) in place of the usual one."""
         self._cursor_reported()
-        self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report()))
+        self.listing.sent = self.listing.due(self.outbox.first_unacked)
+        self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report(), self.listing.sent))
         self._live_uplink.pinged(self.now)
         self.liveness.pinged(self.now, bool(self.outbox) or self.inbox.unacknowledged > 0, timeout)
 
@@ -619,8 +624,10 @@ class Session:
         return reason
 
     def flush(self) -> None:
-        """Finish the tick: send an ACK if one is due, and save the inbox's changes."""
+        """Finish the tick: send an ACK or a query if one is due, and save the inbox's changes."""
         inbox = self.inbox
+        if self.listing.is_open and self.is_open and not self.liveness.awaits_pong:
+            self._ask_for_subscriptions()
         if self.is_open and (inbox.unreported or inbox.resume.is_unreported):
             if (
                 inbox.unreported >= self._ack_entries
@@ -654,6 +661,10 @@ class Session:
                 self._effects.save(Acked(inbox.last_epoch, cursor, tuple(inbox.covered_late), seen))
                 inbox.covered_late = []
                 inbox.seen_changes = {}
+
+    def _ask_for_subscriptions(self) -> None:
+        if self.listing.due(self.outbox.first_unacked) > self.listing.sent:
+            self.ping()
 
     def _report_pages(self) -> None:
         """Send RETAINED_ACK, unless more than a window of retained messages is unacknowledged."""

@@ -64,7 +64,10 @@ ENDED = "ended"
 position `c` of session `e` and the log ended at `last`; messages in between may still have been delivered. Both are
 `BEFORE` if the subscription ended before that session began."""
 SUBSCRIBED = "subscribed"
-"""The subscription (slot, n) predates the delivery log. The base of the host's session covers it."""
+"""The subscription (slot, n) predates the delivery log, or the incarnation has inherited it."""
+INHERITED = "inherited"
+"""The incarnation's JOIN entry lists the subscriptions of the `SUBSCRIBED` events that follow. Unless `former` is 0,
+they are that incarnation's after the entries in `delivered`. The stations had ended those to `ended_topics`."""
 POSTED = "posted"
 """Station mail was accepted from a local program."""
 ARRIVED = "arrived"
@@ -209,6 +212,14 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     LOSSY: {"slot": INT},
     BODY_LOST: {"slot": INT, "n": INT},
     RETIRED: {"slot": INT},
+    INHERITED: {
+        "host": INT,
+        "incarnation": WORD,
+        "join_order": INT,
+        "former": WORD,
+        "delivered": INTS,
+        "ended_topics": INTS,
+    },
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

@@ -20,10 +20,6 @@ from typing import Final
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind, Vector
 
-HEIR_MARK = 0x48454952
-"""The high 32 bits of an incarnation that asks for the subscriptions of the one that it replaces. As part of the
-incarnation, the request reaches whichever station completes the join, also after a restart."""
-
 PROTOCOL_VERSION = (1, 7)
 """(major, minor) of the host link. A station answers a lower version, or another major one, with REFUSED."""
 
@@ -181,6 +177,8 @@ class Ping:
     epoch: int
     cursor: int
     acked: Vector = ()
+    query: int = 0
+    """If not 0, the agent asks for the host's subscriptions. The PONG repeats this number."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,6 +364,10 @@ class Pong:
     end: int | None = None
     """The position that covers everything that the station now has for the host; `sent` if it has sent all of that.
     A station always sets it."""
+    query: int = 0
+    """The `Ping.query` that `topics` answers; 0 if there was none."""
+    topics: tuple[str, ...] = ()
+    """The names of the host's subscriptions after all its changes that the station has acknowledged."""
 
 
 @dataclass(frozen=True, slots=True)

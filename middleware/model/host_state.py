@@ -51,6 +51,7 @@ class Change(NamedTuple):
     slot: int
     n: int
     number: int
+    """The host's sequence number. It is 0 for an inherited SUB, which takes effect without being sent to the host."""
     size: int
     topic: int
     subscribes: bool
@@ -84,7 +85,7 @@ class Contender(NamedTuple):
 
 @dataclass(slots=True)  # never changed, but freezing slows its construction
 class HostState:
-    """The state of one host name. The session and the subscriptions belong to its newest incarnation."""
+    """The state of one host name. The session and the sequence numbers of changes are its newest incarnation's."""
 
     number: int
     """The host number."""
@@ -120,8 +121,6 @@ class HostState:
     message table may have higher numbers."""
     lost: tuple[int, int, int] = _NONE_LOST
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
-    rekeys: int = 0
-    """The number of times that the host had been given a new key when its newest incarnation was bound."""
     lossy: tuple[int, ...] = ()
     """The stations of `View.lossy` for which the host has been notified of a gap, or which predate its enrolment.
     The superseded numbers of its name, which are larger than any slot, are listed likewise."""
@@ -183,8 +182,8 @@ class HostProgress(NamedTuple):
     migrated: tuple[int, ...] = ()
     """From a record of store format 4: its last sequence number, then (topic, slot, n) of each subscription as of
     `floor`."""
-    rekeys: int = 0
-    """In a BIND or JOIN entry: raises `HostState.rekeys`."""
+    unused: int = 0
+    """Ignored. Entries of releases up to 0.6.0 have a number here."""
     inherited: tuple[int, ...] = ()
     """In a JOIN entry: (topic, slot, n) of each subscription that the incarnation starts with."""
     lossy: tuple[int, ...] = ()
@@ -220,7 +219,7 @@ def unpack_progress(payload: bytes) -> list[HostProgress]:
 
 def _progress(plain: Any) -> HostProgress:
     floor, all_ended, lost, migrated = map(_integers, (plain.floor, plain.all_ended, plain.lost, plain.migrated))
-    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life, plain.rekeys))
+    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life))
     inherited = _integers(plain.inherited)
     if (
         len(all_ended) not in (0, 2)
@@ -242,7 +241,6 @@ def _progress(plain: Any) -> HostProgress:
         all_ended=all_ended,
         lost=lost,
         migrated=migrated,
-        rekeys=plain.rekeys,
         inherited=inherited,
         lossy=_integers(plain.lossy),
         welcomed_at=_integers(plain.welcomed_at),
@@ -251,8 +249,11 @@ def _progress(plain: Any) -> HostProgress:
 
 
 def pack_state(state: HostState) -> bytes:
-    """Encode a host's state for the store or a snapshot. Unused trailing fields are omitted."""
-    added = [state.rekeys, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
+    """Encode a host's state for the store or a snapshot. Unused trailing fields are omitted.
+
+    The first of those fields has no meaning. Releases up to 0.6.0 stored a number there.
+    """
+    added = [0, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
     added += [state.discarded_refusals, state.was_closed, state.stuck_since]
     while added and not added[-1]:
         added.pop()
@@ -290,8 +291,8 @@ def unpack_state(data: bytes) -> HostState:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
         omitted: list[Any] = [0, (), (), (), (), (), False, 0]
-        rekeys, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck = added + omitted[len(added) :]
-        counters = (number, life, epoch, cursor, home, since, all_ended_in, rekeys, stuck)
+        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck = added + omitted[len(added) :]
+        counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck)
         _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
         if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
@@ -314,7 +315,6 @@ def unpack_state(data: bytes) -> HostState:
             tuple(refused),
             tuple(map(_pair, numbers)),
             _NONE_LOST if lost == _NONE_LOST else lost,
-            rekeys,
             tuple(lossy),
             tuple(joined_at),
             tuple(map(_contender, contenders)),

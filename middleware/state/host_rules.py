@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
-from roamcast.middleware.model.host_frames import HEIR_MARK
 from roamcast.middleware.model.host_state import (
     NO_TOPICS,
     Change,
@@ -73,19 +72,48 @@ def subs_since_floor(state: HostState, among: Collection[int] | None = None) -> 
     return [*in_force, *((change.topic, Sub(change.slot, change.n, change.number)) for change in later)]
 
 
-def binding_payload(state: HostState, binding: HostProgress, rekeys: int, *, inherits: bool) -> bytes:
-    """Return the payload of a BIND or JOIN entry, which may be empty.
+def join_payload(state: HostState, binding: HostProgress, *, is_bound: bool, has_sent: bool) -> bytes:
+    """Return the payload of a JOIN entry: `binding` with the subscriptions that its incarnation inherits.
 
     Args:
-        binding: The fields that do not depend on a new key.
-        rekeys: The number of times that the host has been given a new key.
-        inherits: Whether the first incarnation with a new key, or one with `HEIR_MARK`, takes over the subscriptions.
+        is_bound: Whether another station's entry has made this incarnation the newest already.
+        has_sent: Whether the incarnation has used sequence numbers. Unless it is bound, those messages were lost with
+            its first JOIN entry, and it has been told that all its subscriptions have ended.
     """
-    if rekeys <= state.rekeys and binding.incarnation >> 32 != HEIR_MARK:
-        return pack_progress([binding]) if any(binding[2:]) else b""
-    subs = applied(dict(state.subs), state.changes) if inherits else {}
+    if is_bound:
+        subs = {topic: sub for topic, sub in subs_since_floor(state) if not sub.number}
+    elif has_sent or (binding.ephemeral and (state.ephemeral or not state.epoch)):
+        subs = {}  # a program without a state would otherwise collect the subscriptions of all its runs
+    else:
+        subs = _first_subs(state)
     inherited = tuple(number for topic, sub in sorted(subs.items()) for number in (topic, sub.slot, sub.n))
-    return pack_progress([binding._replace(rekeys=rekeys, inherited=inherited)])
+    return pack_progress([binding._replace(inherited=inherited)])
+
+
+def binding_payload(state: HostState, binding: HostProgress, rekeys: int, *, inherits: bool) -> bytes:
+    """Return `join_payload` for an incarnation that is not bound yet."""
+    return join_payload(state, binding, is_bound=False, has_sent=not inherits)
+
+
+def _first_subs(state: HostState) -> dict[int, Sub]:
+    """Return the subscriptions after all changes, each with the SUB since which it has been in force."""
+    subs = dict(state.subs)
+    for change in state.changes:
+        if not (change.subscribes and change.topic in subs):
+            applied(subs, (change,))
+    return subs
+
+
+def _with_inherited(state: HostState, listed: Sequence[int], known: Iterable[Change]) -> HostState:
+    """Add the subscriptions of a JOIN entry. Those whose SUB is among the `known` changes still begin at that SUB."""
+    # Suppose that a host is granted a topic, subscribes, and loses its state before it has acknowledged the SUB. If the
+    # subscription were in force from the floor on, the new device would get messages from before the grant.
+    own = {(sub.slot, sub.n) for _, sub in subs_since_floor(state)}
+    subs = {topic: sub for topic, sub in _listed_subs(listed).items() if (sub.slot, sub.n) not in own}
+    later = [change._replace(number=0) for change in known if subs.get(change.topic) == (change.slot, change.n, 0)]
+    for change in later:
+        del subs[change.topic]
+    return replace(state, subs={**subs, **state.subs} or NO_TOPICS, changes=(*later, *state.changes))
 
 
 def _listed_subs(triples: Sequence[int]) -> dict[int, Sub]:
@@ -97,19 +125,18 @@ def _listed_subs(triples: Sequence[int]) -> dict[int, Sub]:
 def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> HostState:
     """Return the state after a BIND or JOIN entry has made its incarnation the newest.
 
-    It inherits the floor, and only the subscriptions that the entry lists. Entries that are concurrent with the join
+    It inherits the floor, and the subscriptions that the entry lists. Entries that are concurrent with the join
     may follow one of its SUBs, so they stay pending even if an earlier incarnation has passed them at another station.
     """
     epoch, cursor = row.sender_cursor
     # A JOIN from store format 4 has no epoch. Only its record has the position of the new incarnation.
     without_epoch = Stage.PROVISIONAL if row.kind is Kind.JOIN else state.stage
     return replace(
-        without_subscriptions(state),
+        _with_inherited(without_subscriptions(state), update.inherited, state.changes),
         floor=_floor(state.floor, update.floor, own=()),
         own_floor=(),
         joined_at=update.floor,
         ephemeral=update.ephemeral if update.floor else state.ephemeral,
-        subs=_listed_subs(update.inherited),
         stage=Stage.COMPLETE if epoch else without_epoch,
         epoch=epoch,
         cursor=cursor,
@@ -119,12 +146,19 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
     )
 
 
-def after_second_binding(state: HostState, row: Row, update: HostProgress) -> HostState:
+def after_second_binding(state: HostState, row: Row, update: HostProgress, *, is_highest: bool) -> HostState:
     """Return the state after a second BIND or JOIN entry of the newest incarnation.
 
     Its origin did not know of the first entry. The incarnation may have subscribed at either station, so it inherits
     the floor only as far as both stations had delivered.
+
+    The two entries may list different subscriptions, and stations deliver them in different orders. So the list of the
+    entry with the highest join order counts everywhere. `is_highest` says whether that is `row`.
     """
+    if is_highest:
+        subs = {topic: sub for topic, sub in state.subs.items() if sub.number}
+        own = replace(state, subs=subs, changes=tuple(change for change in state.changes if change.number))
+        state = _with_inherited(own, update.inherited, (change for change in state.changes if not change.number))
     joined_at = _inherited(state.joined_at, update.floor) or update.floor
     own_floor = state.own_floor
     floor = _floor(state.floor, joined_at, own_floor)

@@ -11,13 +11,15 @@ from roamcast.middleware.model.delivery_log import (
     ENDED,
     ENROLLED,
     EXPIRY,
+    INHERITED,
     MEMBER,
     NO_COUNT,
     ORDER,
     SESSION,
     SUBSCRIBED,
 )
-from roamcast.middleware.model.rows import MessageId, Row
+from roamcast.middleware.model.host_state import HostProgress, HostState
+from roamcast.middleware.model.rows import MessageId, Row, entry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, subs_after
@@ -63,6 +65,22 @@ def log_session(station: StationState, record: Record, last_epoch: int, cursor: 
     spool = [number for entry in record.spool for number in (entry.item.slot, entry.item.n)]
     base, at = base_of(station, record), record.stream.base_cursor
     station.log(SESSION, *record.host_id, record.session_epoch, at, last_epoch, cursor, gap, base, spool)
+
+
+def log_inherited(station: StationState, row: Row, update: HostProgress, before: HostState) -> None:
+    """Log the subscriptions of this station's JOIN entry `row`, before the entry changes the host's state `before`.
+
+    The event names the former incarnation only if that one's subscriptions must all be listed.
+    """
+    host_id = (row.host, row.incarnation)
+    former = 0
+    if (bound := station.hosts.get(row.host)) is not None and bound.incarnation != row.incarnation:
+        _, slot, n = bound.stamp
+        may_lack_subs = update.ephemeral or host_id in station.registry.delivered or before.all_ended_in > before.epoch
+        former = 0 if may_lack_subs or n > entry(update.floor, slot) else bound.incarnation
+    station.log(INHERITED, *host_id, row.number, former, update.floor, sorted(before.ended))
+    for start in range(0, len(update.inherited), 3):
+        station.log(SUBSCRIBED, *host_id, *update.inherited[start : start + 3])
 
 
 def log_ended(station: StationState, record: Record, topic: int, sub: MessageId, opening: int) -> None:

@@ -178,7 +178,7 @@ def _from_backlog(
         while ahead and ahead[0].position <= position:
             change = ahead.popleft()
             applied(current, (change,))
-            if change.position > after:
+            if change.position > after and change.number:
                 yield _change_entry(station, change)
         if kind in SUBSCRIPTION_KINDS or is_covered(base, row):
             continue
@@ -219,7 +219,7 @@ def _from_table(
         close(change.topic, change.position)
         sub = Sub(change.slot, change.n, change.number)
         changed[change.topic] = (sub, change.position) if change.subscribes else None
-        if change.position > after:
+        if change.position > after and change.number:
             change_entries.append(_change_entry(station, change))
     unchanged = subs if not changed else {topic: sub for topic, sub in subs.items() if topic not in changed}
     if table.topic_messages_after(after) <= len(unchanged):
@@ -241,7 +241,9 @@ def _once(entries: Iterator[PendingEntry], subs: Subs, changes: Sequence[Change]
 
     def number_of_sub(copy: PendingEntry) -> int:
         item = copy[1]
-        return (later.get(item.sub) or subs[item.topic].number) if isinstance(item, SpoolItem) else 0
+        if not isinstance(item, SpoolItem):
+            return 0
+        return later[item.sub] if item.sub in later else subs[item.topic].number
 
     for _, group in groupby(entries, key=itemgetter(0)):
         copies = list(group)

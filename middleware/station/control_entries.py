@@ -10,7 +10,6 @@ from roamcast.middleware.custody.expiry import Expiry
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.errors import ensure
-from roamcast.middleware.model.delivery_log import SUBSCRIBED
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
 from roamcast.middleware.model.rows import HostId, Kind, Row, enrolling_slot
@@ -23,6 +22,7 @@ from roamcast.middleware.state.host_rules import (
     after_second_binding,
     without_subscriptions,
 )
+from roamcast.middleware.state.log_events import log_inherited
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import covers_change
 
@@ -88,11 +88,13 @@ class ControlEntries:
         state = before = station.registry.states.get(row.host) or self._provisional(row.host)
         update = next(iter(self._updates(row)), HostProgress(*host_id))
         is_new = entry.incarnation == row.incarnation and not was_current
+        is_highest = entry.stamp == (row.number, row.slot, row.n)
         if is_new:
             state = after_new_incarnation(state, row, update)
         elif was_current:
-            state = after_second_binding(state, row, update)
-        state = replace(state, rekeys=max(state.rekeys, update.rekeys))
+            state = after_second_binding(state, row, update, is_highest=is_highest)
+        if is_highest and row.kind is Kind.JOIN and row.slot == station.own:
+            log_inherited(station, row, update, before)
         state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
@@ -112,14 +114,8 @@ class ControlEntries:
                 self._sessions.downlink.places.serve(session.channel)
                 if was_current and record.host_id == host_id and station.topics.presence:
                     self._sessions.presence.bound_again(session, entry.join_order)
-        if is_new and state.subs:
-            self._inherit_subscriptions(row, before, state)
-
-    def _inherit_subscriptions(self, row: Row, before: HostState, state: HostState) -> None:
-        if row.slot == self.station.own:
-            for topic, sub in sorted(state.subs.items()):
-                self.station.log(SUBSCRIBED, row.host, row.incarnation, topic, sub.slot, sub.n)
-        self._sessions.subscriptions.state_changed(HostId(row.host, row.incarnation), before)
+        if is_highest and (before.subs or before.changes or update.inherited):
+            self._sessions.subscriptions.state_changed(host_id, before)
 
     def _leave(self, row: Row, place: PlaceRow) -> None:
         station = self.station

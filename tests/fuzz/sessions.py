@@ -173,7 +173,7 @@ class FaultyHost:
         head, to, topic = (epoch, self.sent + 1, cursor), rng.choice((None, "eve", "ann")), rng.choice(TOPICS)
         frames = (
             hf.Ack(epoch, cursor, rng.choice(((), self._vector()))),
-            hf.Ping(epoch, cursor, rng.choice(((), self._vector()))),
+            hf.Ping(epoch, cursor, rng.choice(((), self._vector())), cursor % 2),
             hf.Data(*head, to, b"x", rng.choice((0, SECOND))),
             *(hf.TopicData(*head, kind, topic, b"x") for kind in (Kind.SUB, Kind.UNSUB, Kind.RETAINED)),
             rng.choice((hf.DataRun(*head, to, (b"x", b"x")), hf.TopicRun(*head, topic, ((b"x", 0), (b"x", WALL))))),

@@ -218,6 +218,7 @@ _KEY = octets(limits.KEY_BYTES, limits.KEY_BYTES)
 _STATIONS = array(group(NAME, SLOT, _ENDPOINT, _KEY), limits.STATIONS_MAX)
 _PING_S = integer(0, limits.PING_S_MAX)
 _TOPIC = text(1, limits.TOPIC_BYTES_MAX)
+_TOPICS = array(_TOPIC, limits.LISTED_MAX)
 _ENDED = array(group(SLOT, COUNTER, text(0, limits.TOPIC_BYTES_MAX)), limits.ENDED_MAX)
 _UINT32 = integer(0, limits.UINT32_MAX)
 _ON_TOPIC = text(0, limits.TOPIC_BYTES_MAX)
@@ -257,7 +258,7 @@ UP: Final[LinkSchema[frames.UpFrame]] = LinkSchema(
     MessageLayout(
         24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,), later=_LIFETIME
     ),
-    Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR,)),
+    Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR, NATURAL)),
     Layout(5, frames.Detach, NATURAL),
     Layout(6, frames.Leave, NATURAL),
     Layout(21, frames.Seen, NATURAL, PAIRS, NATURAL, NATURAL, _STORED),
@@ -294,7 +295,12 @@ DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),
     Layout(
-        11, frames.Pong, POSITION, NATURAL, PAIRS, added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR, optional(POSITION))
+        11,
+        frames.Pong,
+        POSITION,
+        NATURAL,
+        PAIRS,
+        added=(NATURAL, NATURAL, _PROOF, _PING_S, VECTOR, optional(POSITION), NATURAL, _TOPICS),
     ),
     Layout(12, frames.Wait, _TEXT, SLOT, NATURAL, added=(NATURAL,)),
     Layout(13, frames.Reset, NATURAL, added=(NATURAL,)),

@@ -100,6 +100,7 @@ class DeliveryChecker:
         inherited = old.inherited | {label for label, acked in old.delivered.items() if acked}
         identity = self._open(host, old.excused_before if old.first else time, frozenset(inherited))
         identity.first = False
+        self.topics.inherit(old, identity, time)
         self._warned.add(host)
         identity.delivered = {label: False for label, acked in old.delivered.items() if not acked}
         identity.delivered_at = dict(old.delivered_at)

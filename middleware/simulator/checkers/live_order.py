@@ -45,6 +45,8 @@ class Identity:
     """The predecessors of the live messages that it received."""
     delivered: int = 0
     subs: set[str] = field(default_factory=set)
+    requested: set[str] = field(default_factory=set)
+    """The topics that any identity of the host has asked for, and so the most that a new one can inherit."""
     latest_delivery: dict[str, int] = field(default_factory=dict)
     """Label of each live message that has arrived -> the latest time at which it may be delivered."""
 
@@ -94,7 +96,8 @@ class LiveOrder:
         self._identities[host] = Identity()
 
     def _new_identity(self, time: int, host: str, why: str, *carried: str) -> None:
-        identity = self._identities[host] = Identity()
+        old = self._identities[host]
+        identity = self._identities[host] = Identity(subs=set(old.requested), requested=old.requested)
         for label in carried:
             self._enter(identity, self._messages[label])
 
@@ -114,6 +117,8 @@ class LiveOrder:
     def _sent(self, time: int, host: str, label: str, *more: object) -> None:
         message = self._new(label, host, False)
         message.to = str(more[2]) if len(more) > 2 and more[2] is not None else None
+        if message.to is not None and more[3:] == ("sub",):
+            self._identities[host].requested.add(message.to)
 
     def _delivered(self, time: int, host: str, label: str, *more: object) -> None:
         identity = self._identities[host]

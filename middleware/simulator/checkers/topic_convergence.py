@@ -9,9 +9,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from roamcast.middleware.model.rows import PRESENCE
+from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import LastValue
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.nodes.group import Group
+from roamcast.middleware.state.host_rules import applied
 
 
 def _values(group: Group) -> tuple[dict[int, LastValue], list[str]]:
@@ -87,10 +89,23 @@ def subscriptions_differ(group: Group, checker: DeliveryChecker, names: Sequence
             if core is None or name not in names:
                 continue
             there = set(core.subscriptions.names(session.record))
-            here = checker.topics.of(checker.current[name]).subs.keys()
-            if there != here:
+            seen = checker.topics.of(checker.current[name])
+            here = seen.subs.keys()
+            if there - seen.may_have != here:
                 left.append(f"{name} is subscribed to {sorted(there)} at {slot}, but its application to {sorted(here)}")
     return left
+
+
+def replicated_subscriptions(group: Group, topics: Topics, name: str) -> list[set[str]]:
+    """Return the topics to which the host `name` is subscribed according to the disk of each station."""
+    number = group.named[name].number
+    names = {host.number: host.name for host in group.hosts}
+    found = []
+    for slot in group.slots:
+        state = group.stations[slot].disk.state.host_states.get(number)
+        subs = {} if state is None else applied(dict(state.subs), state.changes)
+        found.append({topics.name(topic, lambda owner: names.get(owner, "")) for topic in subs})
+    return found
 
 
 def presence_differs(group: Group) -> list[str]:

@@ -4,6 +4,9 @@ A host must receive a topic message if the message certainly follows its SUB and
 message certainly follows the SUB if it causally follows the call of `subscribe`, or any message that the host received
 after the SUB. Nothing is delivered outside a subscription. A wildcard counts as a subscription to each member of its
 family. See docs/internals/subscriptions.md.
+
+A new identity must keep each subscription that its predecessor certainly had and that had reached every station. It may
+keep one whose change was still under way, and must not have any other.
 """
 
 from __future__ import annotations
@@ -18,6 +21,8 @@ from roamcast.middleware.simulator.engine.result import Violation
 
 Stamp = tuple[int, int]
 SENT_KINDS = ("send", "retain")
+INHERITED = ""
+"""The label of an inherited subscription in `TopicState.changes`."""
 
 
 class PermissionHistory(Protocol):
@@ -39,10 +44,15 @@ class Subscription:
     """Identity number -> index of its first message that was delivered after the SUB."""
     is_certain: bool = True
     """Whether the subscription certainly still exists: no permission change or gap can have ended it."""
+    inherited_at: int | None = None
+    """If an earlier identity made it, a time at which every station had it. No retained message comes with it."""
     values: dict[str, str] = field(default_factory=dict)
     """Topic -> label of the retained message that came with the subscription."""
     fresh: set[str] = field(default_factory=set)
     """The topics in `values` that the current process has received."""
+
+
+Change = tuple[str, str, Subscription | None]
 
 
 @dataclass(slots=True)
@@ -50,7 +60,7 @@ class TopicState:
     """The topic state of one identity."""
 
     subs: dict[str, Subscription] = field(default_factory=dict)
-    changes: list[tuple[str, str, Subscription | None]] = field(default_factory=list)
+    changes: list[Change] = field(default_factory=list)
     """(label, topic, resulting subscription) of each change, used to rebuild `subs` after a restart."""
     newest: dict[str, tuple[Stamp, str]] = field(default_factory=dict)
     """Topic -> (timestamp, label) of the newest retained message received."""
@@ -59,12 +69,13 @@ class TopicState:
     """SUBs up to this index among the identity's own messages are void."""
     may_end: set[str | None] = field(default_factory=set)
     """Topics that may end without a revocation: a SUB was disputed, or sent before the end of all subscriptions."""
-    before_ends: list[tuple[dict[str, Subscription], list[tuple[str, str, Subscription | None]], int]] = field(
-        default_factory=list
-    )
-    """The values of `subs`, `changes` and `ended_upto` before each end of a subscription."""
+    before_ends: list[tuple[dict[str, Subscription], list[Change], int, set[str]]] = field(default_factory=list)
+    """The values of `subs`, `changes`, `ended_upto` and `may_have` before each end of a subscription."""
     may_replay_earlier: set[str] = field(default_factory=set)
     """Topics for which the replay after a restart may begin before an unsubscription that was acknowledged late."""
+
+    may_have: set[str] = field(default_factory=set)
+    """Topics that the identity may or may not have inherited, and has not changed since."""
 
     def covering(self, topic: str) -> list[Subscription]:
         """Return the subscriptions that cover a message on `topic`."""
@@ -82,6 +93,8 @@ class TopicChecker:
         self._is_gone = is_gone
         self._seen: dict[int, TopicState] = {}
         self.permissions: PermissionHistory | None = None
+        self.replicated: Callable[[str], list[set[str]]] = lambda host: []
+        """Returns the topics to which a host is subscribed according to each station."""
         self.values = 0
         """Number of retained messages that were delivered with a subscription."""
 
@@ -91,6 +104,21 @@ class TopicChecker:
 
     def _fail(self, rule: str, *witness: str) -> NoReturn:
         raise Violation(rule, list(witness))
+
+    def inherit(self, old: Identity, new: Identity, time: int) -> None:
+        """Pass the subscriptions of the identity `old` on to its successor."""
+        before, seen = self.of(old), self.of(new)
+        stations = self.replicated(old.host)
+        sent = (self._by_label[label] for what, label in old.log if what == "sent")
+        unseen = [one for one in sent if one.kind not in SENT_KINDS and not old.delivered.get(one.label)]
+        for topic, subscription in before.subs.items():
+            is_changing = any(one.topic == topic and one.label not in old.delivered for one in unseen)
+            if subscription.is_certain and not is_changing and all(topic in topics for topics in stations):
+                seen.subs[topic] = Subscription(subscription.sub, inherited_at=time)
+                seen.changes.append((INHERITED, topic, seen.subs[topic]))
+        requested = {one.topic or "" for one in unseen if one.kind == "sub"}
+        seen.may_have = requested.union(before.subs, before.may_have, *stations) - seen.subs.keys()
+        seen.may_end = before.may_end | seen.may_have
 
     # ---- deliveries ----
 
@@ -110,6 +138,8 @@ class TopicChecker:
         """Return whether a message certainly follows the SUB of a subscription."""
         past = message.past
         sub = subscription.sub
+        if subscription.inherited_at is not None:  # the identity's stream may begin before the SUB, which it omits
+            return past.get(sub.sender, 0) >= sub.index or message.time > subscription.inherited_at
         if past.get(sub.sender, 0) >= sub.index and sub.sender == identity.number:
             return True
         return any(past.get(sender, 0) >= index for sender, index in subscription.first_after_sub.items())
@@ -126,7 +156,7 @@ class TopicChecker:
         seen = self.of(identity)
         if message.kind in SENT_KINDS and message.topic:
             subscriptions = seen.covering(message.topic)
-            if not subscriptions and not seen.may_replay_earlier.isdisjoint(covering(message.topic)):
+            if not subscriptions and not (seen.may_replay_earlier | seen.may_have).isdisjoint(covering(message.topic)):
                 return
             if not subscriptions:
                 what = f"{identity.host} received {message.label} on {message.topic}"
@@ -149,6 +179,7 @@ class TopicChecker:
         topic = message.topic or ""
         seen.subs.pop(topic, None)
         seen.may_replay_earlier.discard(topic)
+        seen.may_have.discard(topic)
         subscription = None
         if state == "subscribed":
             subscription = seen.subs[topic] = Subscription(message, is_certain=self._stays(message))
@@ -173,7 +204,8 @@ class TopicChecker:
             self._fail(
                 "not retained", f"{message.label} was sent without retain; {identity.host} received it as retained"
             )
-        subscription = max(seen.covering(topic), key=lambda subscription: subscription.sub.index, default=None)
+        own = (one for one in seen.covering(topic) if one.inherited_at is None)
+        subscription = max(own, key=lambda subscription: subscription.sub.index, default=None)
         if subscription is None:
             self._fail("not subscribed", f"{identity.host} received the retained message {message.label} of {topic}")
         if topic in subscription.fresh and subscription.sub.topic != topic:
@@ -190,12 +222,13 @@ class TopicChecker:
     def ended(self, identity: Identity, topic: str, excused: bool) -> None:
         """Check a notification that the subscription to `topic` has ended, or all of them if `topic` is empty."""
         seen = self.of(identity)
-        seen.before_ends.append((dict(seen.subs), list(seen.changes), seen.ended_upto))
+        seen.before_ends.append((dict(seen.subs), list(seen.changes), seen.ended_upto, set(seen.may_have)))
         if not topic:
             if not excused:
                 self._fail("ended without cause", f"{identity.host} was notified that all its subscriptions have ended")
             seen.subs.clear()
             seen.changes.clear()
+            seen.may_have.clear()
             seen.ended_upto = identity.past.get(identity.number, 0)
             seen.may_end |= {sub.topic for sub in self.subs_sent(identity)}
             return
@@ -205,6 +238,7 @@ class TopicChecker:
                 "ended without cause", f"{identity.host} was notified that its subscription to {topic} has ended"
             )
         seen.subs.pop(topic, None)
+        seen.may_have.discard(topic)
         seen.changes = [change for change in seen.changes if change[1] != topic]
 
     def subs_sent(self, identity: Identity) -> list[Sent]:
@@ -215,7 +249,7 @@ class TopicChecker:
     def not_ended(self, identity: Identity) -> None:
         """Undo the last `ended`, because the process was killed before the agent had saved it."""
         seen = self.of(identity)
-        seen.subs, seen.changes, seen.ended_upto = seen.before_ends.pop()
+        seen.subs, seen.changes, seen.ended_upto, seen.may_have = seen.before_ends.pop()
 
     def permission_changed(self, host: str, topic: str) -> None:
         """Mark a host's subscriptions as uncertain because its permission on a configured topic has changed."""
@@ -232,8 +266,8 @@ class TopicChecker:
     def restarted(self, identity: Identity) -> None:
         """Handle a process start: unacknowledged subscription changes are delivered again."""
         seen = self.of(identity)
-        seen.may_replay_earlier = {topic for _, topic, _ in seen.changes}
-        seen.changes = [change for change in seen.changes if identity.delivered.get(change[0])]
+        seen.may_replay_earlier = {topic for label, topic, _ in seen.changes if label != INHERITED}
+        seen.changes = [one for one in seen.changes if one[0] == INHERITED or identity.delivered.get(one[0])]
         subs: dict[str, Subscription] = {}
         for _, topic, subscription in seen.changes:
             subs.pop(topic, None)
@@ -261,7 +295,7 @@ class TopicChecker:
         """
         seen = self.of(identity)
         for topic, (stamp, cleared) in values.items():
-            if not any(subscription.is_certain for subscription in seen.covering(topic)):
+            if not any(one.is_certain and one.inherited_at is None for one in seen.covering(topic)):
                 continue
             known, label = seen.newest.get(topic, ((0, 0), "none"))
             message = self._by_label.get(label)

@@ -58,7 +58,6 @@ def serve(connection: Connection, options: Options, progress: Progress) -> None:
                 suspended=True,
             )
             stack.callback(_close, agent)
-            agent.keep_subscriptions()
             with agent.reader():
                 Owner(session, agent, options, progress).run(wakeup)
         except (AgentClosed, StateError) as error:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from roamcast import mh_agent
 
-FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts suspend topics"
+FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts suspend topics"
 KINDS = {"Discontinuity": "discontinuity", "StateLost": "state-lost"}
 CODES = {
     mh_agent.MessageTooLarge: "message-too-large",
@@ -95,6 +95,8 @@ class Adapter:
             case "receipt":
                 receipt = self.receipts[fields["of"]] if "of" in fields else self.agent.receipt(key_of(fields["key"]))
                 return {"state": receipt.state, "reason": receipt.reason}
+            case "subscriptions":
+                return {"topics": self.agent.subscriptions()}
             case "receipts":
                 return {"receipts": [{"key": key_text(r.key), "state": r.state} for r in self.agent.receipts()]}
         return getattr(self.agent, do)(**fields)

@@ -1,5 +1,5 @@
 // The adapter of the TypeScript agent, for any platform. typescript_node.mjs and typescript_tab.html start it.
-const FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts relay suspend topics";
+const FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts relay suspend topics";
 
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 const base64Of = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
@@ -53,6 +53,7 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     reply: ({ key, body, ...options }, id) => sent(id, agent.reply(keyOf(key), bytesOf(body), options)),
     subscribe: ({ topic }, id) => sent(id, agent.subscribe(topic)),
     unsubscribe: ({ topic }, id) => sent(id, agent.unsubscribe(topic)),
+    subscriptions: async () => ({ topics: await agent.subscriptions() }),
     ack: ({ event }) => events[event].ack(),
     hold: () => void (held = new Promise((resolve) => (release = resolve))),
     release: () => release(),

@@ -5,8 +5,35 @@ from __future__ import annotations
 from tests.mutation.mutant import Edit, Mutant
 
 PRESENCE = "middleware/delivery/presence.py"
+RULES = "middleware/state/host_rules.py"
 
 MUTANTS = (
+    # Inheritance.
+    Mutant(
+        "nothing_inherited",
+        "A new device starts without the subscriptions of its host.",
+        Edit(RULES, "join_payload", "subs = _first_subs(state)", "subs = {}"),
+    ),
+    Mutant(
+        "stateless_runs_inherit",
+        "An agent without a state inherits the subscriptions of its previous run.",
+        Edit(RULES, "join_payload", "binding.ephemeral", "False"),
+    ),
+    Mutant(
+        "inherited_from_floor",
+        "An inherited subscription also covers the messages before its SUB.",
+        Edit(RULES, "_with_inherited", "known", "()"),
+    ),
+    Mutant(
+        "inherited_from_last_sub",
+        "A subscription that was repeated is inherited only from its last SUB on.",
+        Edit(RULES, "_first_subs", "change.subscribes and change.topic in subs", "False"),
+    ),
+    Mutant(
+        "first_join_lists",
+        "Of two JOIN entries of one device, each station uses the subscriptions of the one that it delivers first.",
+        Edit(RULES, "after_second_binding", "is_highest", "False"),
+    ),
     # Retained messages.
     Mutant(
         "duplicate_not_retained",

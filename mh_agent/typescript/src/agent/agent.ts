@@ -115,7 +115,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
     return this.submitMany(Kind.mail, host, bodies, options);
   }
 
-  /** Subscribe to a topic, a wildcard such as `pos.*`, or a `presenceTopic`. That lasts across moves and restarts. */
+  /** Subscribe to a topic, a wildcard such as `pos.*`, or a `presenceTopic`. That outlasts restarts and a lost state. */
   subscribe(topic: string): Promise<Receipt>;
   /** @internal */
   subscribe(topic: string, options: Pick<DurableOptions, "callKey">): Promise<Receipt>;
@@ -128,6 +128,21 @@ export class Agent implements AsyncIterable<AgentEvent> {
   unsubscribe(topic: string, options: Pick<DurableOptions, "callKey">): Promise<Receipt>;
   unsubscribe(topic: string, options?: DurableOptions): Promise<Receipt> {
     return this.submit(Kind.unsub, topic, "", { callKey: options?.callKey });
+  }
+
+  /**
+   * Ask a station for the sorted names of the host's subscriptions, including those from an earlier device.
+   *
+   * The answer includes all earlier changes. It needs a session, so pass a signal to limit the wait.
+   */
+  async subscriptions(options?: WaitOptions): Promise<string[]> {
+    const { driver } = this;
+    const { core } = driver;
+    const query = driver.run((running) => running.listSubscriptions());
+    await driver.waitFor(() => core.host.listing.answer(query) !== null || core.end !== null, options);
+    const topics = core.host.listing.answer(query);
+    if (!topics) throw core.end ? new AgentEnded(core.end.reason, core.end.text) : driver.stopped;
+    return topics;
   }
 
   /** Wait until no message queued before this call is pending. Return false if the agent stops or ends first. */

@@ -79,7 +79,7 @@ export interface Discontinuity extends Acknowledgeable {
   readonly type: "discontinuity";
 }
 
-/** The state was lost or rolled back. The host continues as a new incarnation, and must subscribe again. */
+/** The state was lost or rolled back. The host continues as a new incarnation, and keeps its subscriptions. */
 export interface StateLost extends Acknowledgeable {
   readonly type: "state-lost";
 }

@@ -104,13 +104,18 @@ export class Client {
     return this.submit("sendMany", [host, bodies], options);
   }
 
-  /** Subscribe the host, and so all its tabs, to a topic. That lasts across restarts. */
+  /** Subscribe the host, and so all its tabs, to a topic. That outlasts restarts and a lost state. */
   subscribe(topic: string): Promise<ClientReceipt> {
     return this.submit("subscribe", [topic]);
   }
 
   unsubscribe(topic: string): Promise<ClientReceipt> {
     return this.submit("unsubscribe", [topic]);
+  }
+
+  /** Ask a station for the sorted names of the host's subscriptions, including those from an earlier device. */
+  subscriptions(options?: WaitOptions): Promise<string[]> {
+    return this.tab.call({ type: "subscriptions" }, options?.signal);
   }
 
   /** Wait until no message queued before this call is pending. Return false if the membership ends first. */

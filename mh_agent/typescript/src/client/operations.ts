@@ -59,6 +59,8 @@ export class Operations {
         );
       case "flush":
         return this.attached(() => this.completed(agent.flush({ signal })));
+      case "subscriptions":
+        return this.attached(() => agent.subscriptions({ signal }));
       case "receipt":
       case "settled": {
         // The user may have had a host of another name before.

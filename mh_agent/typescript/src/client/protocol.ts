@@ -39,7 +39,7 @@ export type Request =
   | { type: "receipt" | "settled" | "dismiss"; key: MessageKey }
   | { type: "move"; station: string }
   | { type: "expectMessages"; seconds: number }
-  | { type: "receipts" | "unsent" | "flush" | "rejoin" };
+  | { type: "receipts" | "unsent" | "flush" | "rejoin" | "subscriptions" };
 
 export interface Call {
   /** The tab's random id, a dot, and the call's number in that tab. */

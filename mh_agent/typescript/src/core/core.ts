@@ -210,6 +210,12 @@ export class Core {
     return delivery && { delivery, isRedelivered: this.redelivery.check(delivery) };
   }
 
+  /** Ask a station for the host's subscriptions, and return the query's number. Throws AgentEnded. */
+  listSubscriptions(): number {
+    this.checkMember();
+    return this.host.listing.ask();
+  }
+
   private checkMember(): void {
     if (this.end) throw new AgentEnded(this.end.reason, this.end.text);
     if (this.isLeaving) throw new AgentEnded("left", "the host is leaving");
@@ -374,6 +380,7 @@ export class Core {
     attachment.last = this.enrolment.last;
     host.outcomes.renew(lastNumber);
     host.inbox.renew();
+    host.listing.follow();
     host.inbox.notices.add("state-lost");
     if (this.isRenewed) attachment.pause();
     else attachment.startRound([attachment.station]);

@@ -1,6 +1,7 @@
 import type { Context } from "./context.js";
 import { Identity } from "./identity.js";
 import { Inbox } from "./inbox.js";
+import { Listing } from "./listing.js";
 import { Liveness } from "./liveness.js";
 import { Outbox } from "./outbox.js";
 import { Outcomes } from "./outcomes.js";
@@ -12,6 +13,7 @@ export class Host {
   readonly outbox: Outbox;
   readonly outcomes: Outcomes;
   readonly liveness: Liveness;
+  readonly listing: Listing;
 
   constructor(readonly context: Context) {
     this.identity = new Identity(context);
@@ -19,6 +21,7 @@ export class Host {
     this.outbox = new Outbox(context);
     this.outcomes = new Outcomes(context, this.identity, this.outbox);
     this.liveness = new Liveness(context, () => this.inbox.token.isValid);
+    this.listing = new Listing(this.outbox);
   }
 
   /** Give the messages whose lifetime has ended before they could be sent the receipt `expired`. */

@@ -110,7 +110,7 @@ export class Notices {
     for (const notice of this.waiting) notice.after = Math.min(notice.after, this.entriesSoFar());
   }
 
-  /** Start a new incarnation, which has no subscriptions. */
+  /** Start a new incarnation, to which the ends of the former one's subscriptions are not reported. */
   renew(): void {
     this.ended.clear();
     this.waiting = this.waiting.filter((notice) => notice.type !== "ended");

@@ -37,6 +37,8 @@ export class Session {
   readonly pongs: { count: number; end: number | null; idle: number } = { count: 0, end: null, idle: 0 };
   private ackAt = NEVER;
   private ackWithDataAt = 0;
+  /** The query of the last PING. */
+  private query = 0;
   private readonly livePause = new PingBarrier();
   private readonly liveUplink: LiveUplink;
 
@@ -185,6 +187,7 @@ export class Session {
     if (this.livePause.ponged()) context.send({ type: "liveFlow", paused: false });
     if (this.liveUplink.barrier.isPending || this.livePause.isPending || inbox.clock.isInDoubt) this.ping();
     outcomes.replicated(frame.safe);
+    this.host.listing.receive(frame);
     identity.keepProof(frame.proof);
     inbox.repeats.forget(frame.stable);
     inbox.cursor.raiseSeen(frame.passed);
@@ -244,9 +247,10 @@ export class Session {
     this.host.liveness.leaving();
   }
 
-  /** Send the acknowledgements that are due. */
+  /** Send the query and the acknowledgements that are due. */
   flush(): void {
-    const { context, inbox } = this.host;
+    const { context, inbox, listing } = this.host;
+    if (listing.due > this.query) this.probe();
     const { now } = context;
     const { epoch, windowEntries } = this.welcome;
     const { entries, bytes } = inbox.cursor.unreported;
@@ -274,9 +278,15 @@ export class Session {
   }
 
   private report(type: "ack" | "ping"): void {
-    const { context, inbox, liveness } = this.host;
+    const { context, inbox, liveness, listing } = this.host;
     this.ackAt = NEVER;
-    context.send({ type, epoch: this.welcome.epoch, cursor: inbox.cursor.report(), acked: inbox.token.report() });
-    if (type === "ack") liveness.pings.recordAnswer();
+    const position = { epoch: this.welcome.epoch, cursor: inbox.cursor.report(), acked: inbox.token.report() };
+    if (type === "ack") {
+      context.send({ type, ...position });
+      liveness.pings.recordAnswer();
+    } else {
+      this.query = listing.due;
+      context.send({ type, ...position, query: this.query });
+    }
   }
 }

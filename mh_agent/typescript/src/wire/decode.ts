@@ -158,6 +158,8 @@ const READERS: Record<number, (e: Elements) => DownFrame> = {
     pingMax: e.optional(natural, 0),
     stable: e.optional(vector, []),
     end: e.optional(nullable(position), null),
+    query: e.optional(natural, 0),
+    topics: e.optional(list(text), []),
   }),
   12: (e) => ({
     type: "wait",

@@ -35,7 +35,7 @@ function elementsOf(f: UpFrame): unknown[] {
     case "data":
       return [3, f.epoch, f.number, f.cursor, f.to, f.body, ...trimmed(plain(f.properties), f.lifetime, f.arrival)];
     case "ping":
-      return [4, f.epoch, f.cursor, ...trimmed(f.acked)];
+      return [4, f.epoch, f.cursor, ...trimmed(f.acked, f.query)];
     case "detach":
       return [5, f.epoch];
     case "leave":

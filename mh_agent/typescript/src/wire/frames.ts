@@ -128,7 +128,8 @@ export type UpFrame =
   | Fragment
   | ({ type: "data"; to: string | null } & Durable)
   | ({ type: "topicData"; kind: Kind; topic: string; timestamp: number } & Durable)
-  | { type: "ack" | "ping"; epoch: number; cursor: number; acked: Vector }
+  | { type: "ack"; epoch: number; cursor: number; acked: Vector }
+  | { type: "ping"; epoch: number; cursor: number; acked: Vector; query: number }
   | { type: "detach" | "leave" | "heard"; epoch: number }
   | { type: "seen"; epoch: number; seen: MessageId[]; ack: number; highestSent: number; stored: number[] }
   | { type: "liveFlow"; paused: boolean }
@@ -186,6 +187,8 @@ export interface Pong {
   pingMax: number;
   stable: Vector;
   end: number | null;
+  query: number;
+  topics: string[];
 }
 
 export interface Wait {

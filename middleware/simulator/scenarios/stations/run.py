@@ -22,6 +22,7 @@ from roamcast.middleware.simulator.checkers.losses import Losses
 from roamcast.middleware.simulator.checkers.quiescence import IdleMeter, undrained, unsettled, unstable
 from roamcast.middleware.simulator.checkers.topic_convergence import (
     presence_differs,
+    replicated_subscriptions,
     subscriptions_differ,
     values_differ,
 )
@@ -71,6 +72,7 @@ class Simulation(Run[Options]):
         self.checker.topics.permissions = self.permissions
         self.checker.resends = self.deployment.resends
         self.checker.lives = self._lives
+        self.checker.topics.replicated = self._replicated
         if options.expiring:
             self.checker.lifetimes = Lifetimes(lambda: self.world.now, *options.lifetime_errors())
         self.operators = Operators(seed, self.deployment, losses)
@@ -280,6 +282,9 @@ class Simulation(Run[Options]):
         number = self.group.named[name].number
         states = (station.disk.state.host_states.get(number) for station in self.stations.values())
         return [state.life for state in states if state is not None]
+
+    def _replicated(self, name: str) -> list[set[str]]:
+        return replicated_subscriptions(self.group, self.permissions.topics(), name)
 
     def _leftovers(self, living: list[LiveHost]) -> list[str]:
         return undrained(self.group) + self.operators.unfinished() + unsettled(self.group, living)

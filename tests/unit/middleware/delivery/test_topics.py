@@ -345,7 +345,7 @@ def test_a_limit_of_topics(make_net):
     assert a.got == [b"+t", b"!u", b"-t", b"+u"]
 
 
-def test_a_new_incarnation_has_no_subscriptions(net, crowd):
+def test_a_new_incarnation_keeps_the_subscriptions(net, crowd):
     a, _, _, p = crowd
     subscribe(net, a)
     a.ack()
@@ -359,7 +359,7 @@ def test_a_new_incarnation_has_no_subscriptions(net, crowd):
     a.ack()
     p.publish(TOPIC, "t", b"m")
     net.deliver()
-    assert a.got == [b"waits too"]
+    assert a.got == [b"waits", b"waits too", b"m"]
 
 
 def test_an_expired_host_is_notified_that_it_must_subscribe_again(make_net):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import permutations
 from random import Random
 
@@ -21,7 +22,8 @@ def state_after(entries):
         row = Row(1, 1, (), 0, kind, HOST, incarnation, 0, (1, 0), 0, None, 0)
         update = HostProgress(HOST, incarnation, floor)
         if kind is Kind.JOIN:
-            state = (after_second_binding if is_bound else after_new_incarnation)(state, row, update)
+            rule = partial(after_second_binding, is_highest=True) if is_bound else after_new_incarnation
+            state = rule(state, row, update)
             is_bound = True
         else:
             is_current = is_bound == (incarnation == NEW)

@@ -166,11 +166,27 @@ public class Agent internal constructor(private val driver: Driver) {
         return queue(Envelope(kind, topic, headers, ttl, idempotencyKey), bodies.map { it.copyOf() })
     }
 
-    /** Subscribes to a topic, a wildcard such as `pos.*`, or a [presenceTopic]. That outlasts moves and restarts. */
+    /** Subscribes to a topic, a wildcard such as `pos.*`, or a [presenceTopic]. That outlasts even a lost state. */
     public suspend fun subscribe(topic: String): Receipt = submit(Envelope(Kind.SUB, topic), EMPTY)
 
     /** Ends a subscription. The topic's messages arrive until a [Subscription] event confirms that. */
     public suspend fun unsubscribe(topic: String): Receipt = submit(Envelope(Kind.UNSUB, topic), EMPTY)
+
+    /**
+     * Asks a station for the sorted names of the host's subscriptions, including those from an earlier device.
+     *
+     * The answer includes all earlier changes. It needs a session, so use `withTimeout` to limit the wait.
+     *
+     * @throws AgentEndedException If the membership ends first.
+     */
+    public suspend fun subscriptions(): List<String> {
+        val query = driver.call { core.listSubscriptions() }
+        val answer = driver.await {
+            core.host.listing.answer(query)?.let { Result.success(it) }
+                ?: core.end?.let { Result.failure(AgentEndedException(it.reason, it.text)) }
+        }
+        return answer.getOrThrow()
+    }
 
     /**
      * Waits until no message queued before this call is pending. Returns false if the agent stops or ends first.

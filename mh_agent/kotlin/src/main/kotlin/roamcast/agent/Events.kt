@@ -153,7 +153,7 @@ public class Discontinuity internal constructor(override val ackHandle: AckHandl
     override fun toString(): String = "Discontinuity"
 }
 
-/** The state was lost or rolled back. The host continues as a new incarnation, and must subscribe again. */
+/** The state was lost or rolled back. The host continues as a new incarnation, and keeps its subscriptions. */
 public class StateLost internal constructor(override val ackHandle: AckHandle) : Event() {
     override fun toString(): String = "StateLost"
 }

@@ -214,6 +214,12 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     fun take(): Taken? = host.inbox.take()?.let { Taken(it, redelivery.check(it)) }
 
+    /** Asks a station for the host's subscriptions, and returns the query's number. */
+    fun listSubscriptions(): Long {
+        checkMember()
+        return host.listing.ask()
+    }
+
     private fun checkMember() {
         end?.let { throw AgentEndedException(it.reason, it.text) }
         if (isLeaving) throw AgentEndedException(EndReason.LEFT, "the host is leaving")
@@ -379,6 +385,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         attachment.last = enrolment.last
         host.outcomes.renew(lastNumber)
         host.inbox.renew()
+        host.listing.follow()
         host.inbox.notices.add(Notice.Type.STATE_LOST)
         if (isRenewed) attachment.pause() else attachment.startRound(listOf(attachment.station))
         isRenewed = true

@@ -9,6 +9,7 @@ internal class Host(val context: Context) {
     val outbox = Outbox(context)
     val outcomes = Outcomes(context, identity, outbox)
     val liveness = Liveness(context) { inbox.token.isValid }
+    val listing = Listing(outbox)
 
     /** Gives the messages whose lifetime has ended before they could be sent the receipt `expired`. */
     fun expireUnsent() {

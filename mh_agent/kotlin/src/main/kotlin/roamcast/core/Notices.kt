@@ -111,7 +111,7 @@ internal class Notices(state: State, private val entriesSoFar: () -> Long) {
         for (notice in waiting) notice.after = minOf(notice.after, entriesSoFar())
     }
 
-    /** Starts a new incarnation, which has no subscriptions. */
+    /** Starts a new incarnation, to which the ends of the former one's subscriptions are not reported. */
     fun renew() {
         ended.clear()
         waiting.removeAll { it.type == Notice.Type.ENDED }

@@ -56,6 +56,9 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
     val openedAt = context.now
     val uplink = Uplink(host, welcome)
     val pongs = Pongs()
+
+    /** The query of the last PING. */
+    private var query = 0L
     private var ackAt = NEVER
     private var ackWithDataAt = 0L
     private val livePause = PingBarrier()
@@ -186,6 +189,7 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
         if (livePause.ponged()) context.send(LiveFlow(paused = false))
         if (liveUplink.barrier.isPending || livePause.isPending || inbox.clock.isInDoubt) ping()
         host.outcomes.replicated(frame.safe)
+        host.listing.receive(frame)
         host.identity.keepProof(frame.proof)
         inbox.repeats.forget(frame.stable)
         inbox.cursor.raiseSeen(frame.passed)
@@ -214,7 +218,8 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
     }
 
     fun ping(timeout: Long? = null) {
-        report(::Ping)
+        query = host.listing.due
+        report { epoch, cursor, acked -> Ping(epoch, cursor, acked, query) }
         liveUplink.pinged(context.now)
         liveness.pinged(outbox.size > 0 || inbox.unacknowledged > 0, timeout)
     }
@@ -234,8 +239,9 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
         liveness.leaving()
     }
 
-    /** Sends the acknowledgements that are due. */
+    /** Sends the query and the acknowledgements that are due. */
     fun flush() {
+        if (host.listing.due > query) probe()
         val now = context.now
         val goesWithData = uplink.hasSent && now >= ackWithDataAt
         uplink.hasSent = false

@@ -65,6 +65,8 @@ private fun Elements.pong() = Pong(
     pingMax = optionalNatural(),
     stable = optionalVector(),
     end = optional(null) { nullable { long() } },
+    query = optionalNatural(),
+    topics = optional(emptyList()) { list { text() } },
 )
 
 private fun Elements.liveMsg() = LiveMsg(

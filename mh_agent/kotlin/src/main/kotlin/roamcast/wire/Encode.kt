@@ -29,7 +29,7 @@ private fun UpFrame.elements(): List<Any?> = when (this) {
 
     is Data -> listOf(3, epoch, number, cursor, to, body) + trimmed(plain(properties), lifetime, arrival)
 
-    is Ping -> listOf(4, epoch, cursor) + trimmed(acked)
+    is Ping -> listOf(4, epoch, cursor) + trimmed(acked, query)
 
     is Detach -> listOf(5, epoch)
 

@@ -153,7 +153,8 @@ internal data class LiveData(
 
 internal data class Ack(val epoch: Long, val cursor: Long, val acked: Vector = emptyList()) : UpFrame
 
-internal data class Ping(val epoch: Long, val cursor: Long, val acked: Vector = emptyList()) : UpFrame
+internal data class Ping(val epoch: Long, val cursor: Long, val acked: Vector = emptyList(), val query: Long = 0) :
+    UpFrame
 
 internal data class Detach(val epoch: Long) : UpFrame
 
@@ -221,6 +222,8 @@ internal data class Pong(
     val pingMax: Long = 0,
     val stable: Vector = emptyList(),
     val end: Long? = null,
+    val query: Long = 0,
+    val topics: List<String> = emptyList(),
 ) : DownFrame
 
 internal data class Wait(val reason: String, val station: Int, val since: Long, val remaining: Long = 0) : DownFrame

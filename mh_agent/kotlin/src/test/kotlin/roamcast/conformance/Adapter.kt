@@ -25,7 +25,7 @@ import java.io.File
 import java.util.Base64
 import kotlin.time.Duration.Companion.seconds
 
-private const val FEATURES = "drain hold idempotency keys live lock ping-idle presence receipts suspend topics"
+private const val FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts suspend topics"
 
 /** The arguments are `[direct|relay] STATE`. */
 fun main(arguments: Array<String>) = runBlocking {
@@ -61,6 +61,7 @@ private class Adapter(private val state: File, private val route: Route, private
         "send", "broadcast", "reply" -> sent(command, send(command))
         "subscribe" -> sent(command, agent.subscribe(command.getString("topic")))
         "unsubscribe" -> sent(command, agent.unsubscribe(command.getString("topic")))
+        "subscriptions" -> mapOf("topics" to agent.subscriptions())
         "receipt" -> fieldsOf(receiptFor(command))
         "receipts" -> mapOf("receipts" to agent.receipts().map(::fieldsOf))
         "status" -> status()
