@@ -33,10 +33,10 @@ class LanMeter:
         notice = self._metrics.notice
         committed = ConfigReplicator.committed
 
-        def noticed(effect: Notice) -> None:
+        def noticed(effect: Notice, grant: str | None = None) -> None:
             if effect.event == "setting_changed":
                 self._uncommitted.append(f"{effect.fields['name']} {effect.fields['value']}")
-            notice(effect)
+            notice(effect, grant)
 
         def sent(port: ConfigReplicator, peers: replicator.PeerSender) -> None:
             now = time.monotonic_ns()
