@@ -17,6 +17,7 @@ from roamcast.middleware.model.host_frames import Data, TopicData
 from roamcast.middleware.model.rows import MESSAGE_KINDS, SUBSCRIPTION_KINDS, HostId, Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.state.queue_room import QUEUE_BYTES_MIN, QueueRoom
+from roamcast.middleware.state.rates import Buckets
 from roamcast.middleware.state.sender_backlog import SenderBacklog
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.unread import Unread
@@ -76,8 +77,7 @@ class Quotas:
         self._holds: dict[int, int] = {}
         """By host, the time at which its hold ends."""
         self._unread = Unread(station)
-        self._refilled_at: dict[int, tuple[int, str]] = {}
-        """Each host's token bucket: the time at which it is full again, and the setting that last charged it."""
+        self._buckets: dict[int, Buckets] = {}
         self._retaining: dict[int, tuple[int, int]] = {}
         """By topic, (number, size) of this station's last retained message, until it is delivered."""
         self._limited: dict[tuple[int, str, str], int] = {}
@@ -93,7 +93,7 @@ class Quotas:
         before, settings = self._settings, station.settings
         self._settings = settings
         if (before.sender_rate, before.sender_byte_rate) != (settings.sender_rate, settings.sender_byte_rate):
-            self._refilled_at.clear()
+            self._buckets.clear()
         has_rates = settings.sender_rate or settings.sender_byte_rate
         self._limits_senders = bool(has_rates or settings.sender_backlog_max or self._holds)
         station.queues.count_senders(settings.sender_backlog_max > 0)
@@ -114,26 +114,23 @@ class Quotas:
         return host in self._holds and self._holds[host] > self.station.now and not self._is_exempt(host)
 
     def forget(self, host: int) -> None:
-        """Drop the token bucket of a forgotten host."""
-        self._refilled_at.pop(host, None)
+        """Drop the token buckets of a forgotten host."""
+        self._buckets.pop(host, None)
 
     def allowed_at(self, host: int) -> int:
         """Return the time from which the rates allow the host's next message."""
-        return self._refilled_at.get(host, (0, ""))[0] - self._settings.sender_burst + 1
+        return self._buckets[host].allowed_at(self._settings) if host in self._buckets else 0
 
     def exceeded_rate(self, host: int) -> str | None:
         """Return the setting of a rate that the host has used up, or None."""
-        is_used_up = host in self._refilled_at and self.allowed_at(host) > self.station.now
-        return self._refilled_at[host][1] if is_used_up and not self._is_exempt(host) else None
+        is_used_up = self.allowed_at(host) > self.station.now and not self._is_exempt(host)
+        return self._buckets[host].setting if is_used_up else None
 
     def charge(self, host: int, size: int) -> None:
-        """Count a message with a body of `size` bytes. It takes the time that the stricter rate gives it."""
+        """Count a message with a body of `size` bytes against the rates."""
         settings = self._settings
-        by_count = -(-SECOND // settings.sender_rate) if settings.sender_rate else 0
-        by_size = -(-SECOND * size // settings.sender_byte_rate) if settings.sender_byte_rate else 0
-        if (by_count or by_size) and not self._is_exempt(host):
-            refilled_at = max(self._refilled_at.get(host, (0, ""))[0], self.station.now) + max(by_count, by_size)
-            self._refilled_at[host] = refilled_at, "sender-rate" if by_count >= by_size else "sender-byte-rate"
+        if (settings.sender_rate or settings.sender_byte_rate) and not self._is_exempt(host):
+            self._buckets[host] = self._buckets.get(host, Buckets()).charged(settings, size, self.station.now)
 
     def cause_of_delay(self, host: int, frame: Data | TopicData) -> str | None:
         """Return the setting for which the host's next message must wait, or None."""

@@ -275,7 +275,8 @@ SETTINGS: Final = {
         _core(
             "sender-burst",
             Kind.DURATION,
-            "Time for which a host that sends less saves up sender-rate and sender-byte-rate, to use them at once.",
+            "Time for which a host that sends less saves up sender-rate and sender-byte-rate, to use them at once. "
+            "Bodies below 16 KiB may use a tenth of it.",
             SECOND,
             3_600 * SECOND,
         ),

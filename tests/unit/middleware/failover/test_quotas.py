@@ -83,15 +83,23 @@ def test_a_slowed_sender_keeps_its_session_and_order_and_delays_nobody():
     assert net.cores[1].limited_senders() == [] and net.cores[1].uplink.slowed.size == 0
 
 
-def test_a_sender_saves_up_its_rate_for_a_burst_and_then_goes_on_evenly(monkeypatch):
-    monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", 5_000)
+@pytest.mark.parametrize(("size", "burst"), [(16 << 10, 200), (100, 20)])
+def test_a_sender_saves_up_its_rate_for_a_burst_and_then_goes_on_evenly(monkeypatch, size, burst):
+    monkeypatch.setattr(slowed, "SESSION_BYTES_MAX", 5 * size)
     net = Group(1, sender_rate=10, sender_burst=20 * SECOND)
     w, reader = net.attach(w=1, reader=1)
-    flood(w, numbered(300), "reader")
-    assert len(reader.got) == 200
+    flood(w, numbered(300, "x" * size), "reader")
+    assert len(reader.got) == burst
     for second in range(1, 9):
         net.run(SECOND)
-        assert abs(len(reader.got) - 200 - 10 * second) <= 11
+        assert abs(len(reader.got) - burst - 10 * second) <= 11
+
+
+def test_a_small_message_follows_a_file_at_once():
+    net = Group(1, sender_rate=10, sender_burst=20 * SECOND)
+    w, reader = net.attach(w=1, reader=1)
+    flood(w, [*numbered(150, "x" * (16 << 10)), "done"], "reader")
+    assert reader.got[-1] == "done"
 
 
 def test_a_wait_longer_than_every_timeout_causes_no_reconnect():
