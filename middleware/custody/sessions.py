@@ -40,7 +40,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.contenders import after_session
-from roamcast.middleware.state.host_rules import binding_payload
+from roamcast.middleware.state.host_rules import join_payload
 from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.refusals import skipped_refusals
@@ -201,9 +201,9 @@ class Sessions:
         station = self.station
         ends = self.subscriptions.unreported(record, 0)
         if hello.last_epoch and record.join:
-            had_none = hello.token is not None and hello.first_unacked == 1  # others were lost with the binding entry
+            has_sent = record.host_id in station.registry.delivered  # those messages were lost with the binding entry
             has_topics = bool(station.topics) or station.topics.presence or not station.catch_up.is_settled
-            all_ended = not had_none and has_topics
+            all_ended = has_sent and has_topics
         else:
             host = record.host_id.number
             all_ended = not record.join and hello.last_epoch < station.registry.state(host).all_ended_in
@@ -283,7 +283,7 @@ class Sessions:
         if order:
             log_session(station, record, 0, 0, gap or reported_loss)
             cursor = (record.session_epoch, record.stream.base_cursor + record.stream.shift)
-            body = self._join_payload(record, inherits=not gap)
+            body = self._join_payload(record)
             station.write_row(
                 Kind.JOIN, *record.host_id, PutRecord(record.image()), number=order, sender_cursor=cursor, body=body
             )
@@ -306,7 +306,7 @@ class Sessions:
             self.subscriptions.report_ended(session)
             self.presence.confirmed(session)
 
-    def _join_payload(self, record: Record, *, inherits: bool) -> bytes:
+    def _join_payload(self, record: Record) -> bytes:
         station = self.station
         state = station.registry.state(record.host_id.number)
         is_guessed = not record.is_ordered
@@ -317,7 +317,8 @@ class Sessions:
             welcomed_at=record.stream.past if is_guessed or state.contenders else (),
             is_guessed=is_guessed,
         )
-        return binding_payload(state, binding, station.rekeys.get(state.number, 0), inherits=inherits)
+        is_bound, has_sent = station.is_current(record.host_id), record.host_id in station.registry.delivered
+        return join_payload(state, binding, is_bound=is_bound, has_sent=has_sent)
 
     def _publish_still_running(self, record: Record) -> None:
         """Publish that the device still runs, so that those which have lost to it cannot displace it any more."""

@@ -185,10 +185,10 @@ class Uplink:
                     is_limited = self.quotas.applies_to(host)
                     for message in expand(frame):
                         self._admit(session, message, is_limited)
-            case Ping(_, cursor, acked):
+            case Ping(_, cursor, acked, query):
                 record.unanswered_acks = 0
                 if self._acknowledge(session, cursor, acked):
-                    self.station.send_to_host(channel, self._pong(session))
+                    self.station.send_to_host(channel, self.subscriptions.answer(record, query, self._pong(session)))
                     self.subscriptions.report_ended(session)
             case LiveData():
                 if self._confirm_session(session):

@@ -90,11 +90,6 @@ def join_payload(state: HostState, binding: HostProgress, *, is_bound: bool, has
     return pack_progress([binding._replace(inherited=inherited)])
 
 
-def binding_payload(state: HostState, binding: HostProgress, rekeys: int, *, inherits: bool) -> bytes:
-    """Return `join_payload` for an incarnation that is not bound yet."""
-    return join_payload(state, binding, is_bound=False, has_sent=not inherits)
-
-
 def _first_subs(state: HostState) -> dict[int, Sub]:
     """Return the subscriptions after all changes, each with the SUB since which it has been in force."""
     subs = dict(state.subs)

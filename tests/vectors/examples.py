@@ -166,6 +166,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
         (1, 3), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST)
     ),
     "ack-token": hf.Ack(9, 123_456, ACKED),
+    "ping-query": hf.Ping(9, 123_456, (), 2),
     "ping-token": hf.Ping(9, 123_456, ACKED),
     "topic-data-token": hf.TopicData(9, 43, 123_456, Kind.RETAINED, "weather/\u96ea", b"21.5", WALL),
 }
@@ -183,6 +184,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "msg-topic": hf.Msg(0, 9, ((2, SUBSCRIBED), (2, VALUE), (3, ONLINE), (9, BROADCAST))),
     "uack": hf.Uack(9, 41, 3, 70_000),
     "pong": hf.Pong(123_456),
+    "pong-topics": hf.Pong(123_456, 37, end=124_000, query=2, topics=("pos.*", "weather/雪")),
     "pong-safe": hf.Pong(123_456, 37, ((0, 12), (3, 70_000))),
     "wait": hf.Wait("the station that holds your custody is down", 4, 1_795_000_000_000_000),
     "reset": hf.Reset(9),
