@@ -24,13 +24,12 @@ from roamcast.middleware.custody.arrival import Arrival, Outcome, refuse_replace
 from roamcast.middleware.custody.attempt import LOST, Attempt, may_fail_over
 from roamcast.middleware.custody.handoff import EPOCH_LEAP_MAX, Handoff
 from roamcast.middleware.custody.recovery import CLAIMED_NUMBER_MAX, past_of_lost_stations, seen_fault, seen_vector
-from roamcast.middleware.custody.rollback import Verdict
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Reset, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -136,6 +135,8 @@ class Admission:
             station.refuse(channel, "revoked", "this host is not enrolled here or was revoked")
         elif station.has_left(host) or self._is_leaving(host_id):
             station.refuse(channel, "gone", "this host has left; enrol it again under a new name")
+        elif self.sessions.evidence.reveals_rollback(host, frame.proof):
+            pass  # the station stops
         elif not station.view.serving or station.view.retiring:
             station.send_to_host(channel, Move(station.stations))
         elif self._takeovers.suspended(host):
@@ -152,8 +153,6 @@ class Admission:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
             station.refuse(channel, "bad-hello", "sequence number out of range")
-        elif (assessment := self.sessions.evidence.assess(host_id, frame)) is not None:
-            self._answer_claim(channel, host, frame, *assessment)
         elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
             station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
             station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
@@ -167,19 +166,6 @@ class Admission:
         own = station.table.origins[station.own]
         waiting = () if station.records.get(host_id) else own.rows[own.delivered - own.floor :]
         return any(row.kind is Kind.LEAVE and row.host == host_id.number for row in waiting)
-
-    def _answer_claim(self, channel: Channel, host: int, frame: Hello, verdict: Verdict, claim: str) -> None:
-        """Act on a HELLO that knows more of this station than its store does."""
-        station = self.station
-        name = station.names[host]
-        if verdict is Verdict.ROLLED_BACK:
-            station.notice("alarm", "store-went-back", host=name, knows=claim)
-        elif verdict is Verdict.UNSUPPORTED:
-            station.notice("alarm", "unproven-claim", host=name, knows=claim)
-            station.refuse(channel, "bad-claim", f"the host has {claim} that this station does not know")
-        else:
-            station.notice("warning", "host-state-went-back", host=name, incarnation=frame.incarnation & 0xFFFF)
-            station.send_to_host(channel, Reset(frame.epoch))
 
     def _former(self, host: int, frame: Hello) -> int:
         """Return the slot to ask for the host's position: its last session's station, its successor, or `LOST`."""
@@ -243,9 +229,9 @@ class Admission:
         if attempt.former == LOST:
             self._ask_host(attempt)
             return
-        has_token = hello.token is not None
+        has_token, proof = hello.token is not None, hello.proof
         parts = tuple(sorted(attempt.parts))
-        request = HandoffReq(attempt.host_id, hello.epoch, hello.last_epoch, hello.cursor, has_token, parts)
+        request = HandoffReq(attempt.host_id, hello.epoch, hello.last_epoch, hello.cursor, has_token, parts, proof)
         if attempt.former != station.own:
             station.send_to_peer(attempt.former, request)
         elif (answer := self._handoff.answer(station.own, request)) is not None:

@@ -158,11 +158,10 @@ class Sessions:
             order=record.join or station.bound_order(record.host_id) or 0,
         )
         record.attach(channel, hello.epoch)
-        self.evidence.served(record.host_id.number)
         return session
 
     def _losses(self, host: int) -> tuple[int, ...]:
-        """Return the losses that a host must be told of: the slots of stations, and superseded numbers of its name."""
+        """Return the losses that a host must be told of: `View.lossy`, and superseded numbers of its name."""
         station = self.station
         superseded = station.superseded.get(station.name_of(host), ()) if station.superseded else ()
         return station.view.lossy + (() if host in superseded else superseded)
@@ -176,14 +175,14 @@ class Sessions:
                 self.end(session.record, NoSession(), "another enrolment of the host had messages")
 
     def _lacks_loss_notice(self, record: Record) -> bool:
-        """Return whether the session's WELCOME must report a gap for a lost station. The host keeps its backlog."""
+        """Return whether the session's WELCOME must report a gap for a loss. The host keeps its backlog."""
         return self._is_loss_unpublished(record) and record.lossy != record.lossy_confirmed
 
     def _is_loss_unpublished(self, record: Record) -> bool:
         return not set(record.lossy).issubset(self.station.registry.state(record.host_id.number).lossy)
 
     def announce_loss(self) -> None:
-        """Make all hosts attach again if a station has been lost with messages, because only WELCOME reports a gap.
+        """Make all hosts attach again if messages may have been lost, because only WELCOME reports a gap.
 
         This precedes the removal's becoming final, and so the delivery of any message that follows a lost one. The
         loss of a body can be found later, but the stream of its recipient waits until then.
@@ -194,7 +193,7 @@ class Sessions:
             self._announced = lossy
             for session in list(station.channels.values()):
                 if session.record.lossy != self._losses(session.host_id.number):
-                    self.end(session.record, NoSession(), "a station was lost with messages")
+                    self.end(session.record, NoSession(), "messages may have been lost")
 
     def _ended(self, record: Record, hello: Hello) -> tuple[tuple[int, int, str], ...]:
         """Return the ended subscriptions for WELCOME, and log them."""

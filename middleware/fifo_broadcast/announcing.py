@@ -295,6 +295,7 @@ class ClaimsSender:
             settled=settled,
             can_store=state.can_store,
             is_uncopied=state.is_uncopied,
+            runs=self._runs(own[0]) if full else (),
         )
         state.dirty = self.full_pending = self._want_all = False
         self._announced_view = group_view
@@ -302,6 +303,9 @@ class ClaimsSender:
         if full:
             self._full_at = now
         return frame
+
+    def _runs(self, stored: Entries) -> Entries:
+        return tuple((slot, self._state.table.timeline.run_of(slot, n)) for slot, n in stored if n)
 
     def _silent(self, stations: Sequence[int], now: int) -> tuple[int, ...]:
         return tuple(slot for slot in stations if self._state.is_silent(slot, now))
@@ -322,4 +326,5 @@ class ClaimsSender:
             lossy=exchange.view.lossy,
             can_store=self._state.can_store,
             is_uncopied=self._state.is_uncopied,
+            runs=self._runs(stored),
         )

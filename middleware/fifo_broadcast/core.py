@@ -15,6 +15,9 @@ Three frames drive these transitions:
   The minimum of one level over all stations gives the next level (`claims`).
 - NACK requests entries from one station when a gap or a CLAIMS frame shows that they are missing (`repair`).
 
+DATA and full CLAIMS also name the runs of their entries, as Raft's log matching names terms. Two stations that hold
+the same number from different runs have found a *fork*: its origin has rolled back, and has used the number again.
+
 With clusters (section 4 of the paper), a station exchanges these frames only with *near* stations, those that share a
 cluster with it. Gateways forward entries to the *far* ones and report on their behalf (`layout`, `topology`).
 
@@ -36,6 +39,7 @@ from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, Vector
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import Beyond, Claims, DataBatch, Nack
+from roamcast.middleware.model.timeline import Run, RunStarts, run_of
 from roamcast.middleware.model.view import View
 
 
@@ -62,7 +66,11 @@ class FifoEntity(PeerState):
         layout: Layout = FLAT,
     ) -> None:
         super().__init__(own, view, settings, table, layout)
-        self._early: dict[int, dict[int, Row]] = {}
+        self.new_runs: list[Run] = []
+        """The runs that `receive_data` has found. The caller persists them with its entries, and empties the list."""
+        self.forks: dict[int, int] = {}
+        """By origin, the id of a run that only one side of a fork has. The caller reports and removes them."""
+        self._early: dict[int, dict[int, tuple[Row, RunStarts]]] = {}
         """The entries that have arrived ahead of a gap, by origin and number. Every known stream has a key."""
         self._acknowledged: dict[int, dict[int, int]] = {}
         self._repair = Repair(self)
@@ -140,6 +148,7 @@ class FifoEntity(PeerState):
         accepted: list[Row] = []
         faults: list[Effect] = []
         undecodable = False
+        latest = self.table.timeline.latest
         for row in batch.rows:
             if (fault := self._fault(row, origin)) is not None:
                 faults.append(Reject(sender, "bad-row", fault))
@@ -155,11 +164,19 @@ class FifoEntity(PeerState):
             # A retransmission has absolute values, and must not be replaced by a delayed copy with deltas (`steps`),
             # whose base may be unknown here.
             if row.steps is None or row.n not in early:
-                early[row.n] = row
+                early[row.n] = row, batch.runs
             # Deltas are resolved in the order of the stream, not on arrival. Suppose that the entries 1, 2 and 3 have
             # the values 5, 6 and 9 in one component, and that 3 arrives before 2. Its delta of 3 would be added to 5,
             # giving 8.
-            while (head := early.pop(rows.stored + 1, None)) is not None:
+            while (waiting := early.pop(rows.stored + 1, None)) is not None:
+                head, runs = waiting
+                is_same_run = origin in latest and runs == latest[origin]
+                # Suppose that this station alone has the entries 11 and 12 of a station that goes back to 10 and writes
+                # 11 to 13 again. If it accepted 13, its hosts would miss two messages, and nobody would notice. Once
+                # the origin has been removed, the fork has been reported, and the stream must be completed to its cut.
+                is_forked = not is_same_run and self._is_forked(origin, head.n - 1, run_of(runs, head.n - 1))
+                if is_forked and origin not in self.view_exchange.view.closed:
+                    break
                 if (problem := self.stamps.resolve(head)) is not None:
                     undecodable = True
                     # An unknown base is no fault of the sender, because a restart here can lose it. The entry counts as
@@ -167,6 +184,8 @@ class FifoEntity(PeerState):
                     if problem != UNKNOWN_BASE:
                         faults.append(Reject(sender, "bad-row", f"row {head.id}: {problem}"))
                     break
+                if not is_same_run and (run := run_of(runs, head.n)) != self.table.timeline.run_of(origin, head.n):
+                    self.new_runs.append(self.table.timeline.add(Run(origin, run, head.n - 1)))
                 self.stamps.stored(head)
                 self.table.append(head)
                 accepted.append(head)
@@ -191,6 +210,13 @@ class FifoEntity(PeerState):
         if (is_empty == bool(row.size) and not is_optional) or (row.lean and row.kind is not Kind.MAIL):
             return f"item of row ({row.slot}, {row.n})"
         return None if is_valid_stamp(row, self._early) else f"stamp of row ({row.slot}, {row.n})"
+
+    def _is_forked(self, origin: int, n: int, run: int) -> bool:
+        """Return whether the stored entry (origin, n) is from another run than `run`, and if so note the fork."""
+        stored = self.table.timeline.run_of(origin, n)
+        if stored != run:
+            self.forks[origin] = max(stored, run)
+        return stored != run
 
     def _rollback_alarm(self, peer: int, origin: int, number: int) -> Effect:
         stored = self.table.origins[origin].stored
@@ -222,6 +248,8 @@ class FifoEntity(PeerState):
                     return [Reject(sender, "bad-slot", f"CLAIMS name slot {slot}")]
                 if slot == self.own and value > own_stored:
                     return [self._rollback_alarm(sender, slot, value)]
+        if claims.runs and (n := self._compare_runs(claims)):
+            return [self._rollback_alarm(sender, self.own, n)]
         # Every station has delivered a settled entry, so the lack of one shows a rollback in any stream.
         for slot, value in claims.settled:
             if slot in self._early and value > self.table.origins[slot].stored:
@@ -255,6 +283,18 @@ class FifoEntity(PeerState):
         for slot in (sender, *(slot for slot, _ in claims.stored)):
             self._repair.update(slot, now)
         return []
+
+    def _compare_runs(self, claims: Claims) -> int:
+        """Note the forks that a peer's last entries show. Return the number of this station's forked entry, or 0."""
+        runs = dict(claims.runs)
+        for slot, n in claims.stored:
+            stream = self.table.origins[slot]
+            if slot == self.own:
+                if slot in runs and runs[slot] != self.table.timeline.run_of(slot, n):
+                    return n
+            elif slot in runs and stream.settled <= n <= stream.stored:  # a snapshot has no runs of earlier entries
+                self._is_forked(slot, n, runs[slot])
+        return 0
 
     def _note_storing(self, sender: int, claims: Claims) -> None:
         if claims.can_store:

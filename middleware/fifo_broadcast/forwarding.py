@@ -113,5 +113,5 @@ class DataSender:
 
     def _send(self, origin: int, rows: Sequence[Row], to: tuple[int, ...]) -> list[Effect]:
         state = self._state
-        frames = batches(origin, state.stamps.shorten(rows, to), state.settings)
+        frames = batches(origin, state.stamps.shorten(rows, to), state.settings, state.table.timeline)
         return [Broadcast(frame, None if to == state.peers else to) for frame in frames]

@@ -87,7 +87,7 @@ class Repair:
             return []
         last = min(nack.last, nack.first + state.settings.nack_rows_max - 1)
         rows = state.table.unsettled(nack.origin, nack.first, last, state.settings.nack_bytes_max)
-        for batch in batches(nack.origin, rows, state.settings):
+        for batch in batches(nack.origin, rows, state.settings, state.table.timeline):
             return [SendPeer(sender, batch)]
         return []
 

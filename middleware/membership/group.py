@@ -15,6 +15,7 @@ from roamcast.middleware.model.delivery_log import CLOSED
 from roamcast.middleware.model.effects import Halt, SendPeer
 from roamcast.middleware.model.rows import covers
 from roamcast.middleware.model.station_frames import Claims
+from roamcast.middleware.model.timeline import RUN_IDS
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.state.station import StationState
 
@@ -36,7 +37,7 @@ class Group:
         self._deliverable: list[int] = []
         """The origins whose next entries a change of the view may have made deliverable."""
         self._view_sent_at: dict[int, int] = {}
-        """The time at which the view was last sent to each non-member, by slot."""
+        """The time of the last `send_claims`, by slot."""
         self.is_store_in_doubt = False
         """Whether this station may have lost its last commits, and its peers have yet to rule that out."""
 
@@ -65,10 +66,30 @@ class Group:
         view = self.station.view
         self._set_view(_with_lossy(view, view.lost))
 
+    def note_forks(self) -> None:
+        """Count the forks that the broadcast has found as losses, and show them to their origins, which then stop."""
+        station = self.station
+        forks, station.fifo.forks = station.fifo.forks, {}
+        for origin, run in forks.items():
+            if run not in station.view.lossy:
+                station.notice("alarm", "stream-forked", slot=origin, stored=station.table.origins[origin].stored)
+                self._set_view(_with_lossy(station.view, [run]))
+            if origin in station.fifo.peers:  # with clusters, it gets no other CLAIMS from here
+                self.send_claims(origin)
+
+    def end_doubt(self) -> None:
+        """Count a store in doubt as a loss, unless all peers have checked it and had a copy of what it confirmed."""
+        station, fifo = self.station, self.station.fifo
+        if self.is_store_in_doubt and not station.view.sponsor:
+            has_heard_all = bool(fifo.peers) and all(peer in fifo.last_heard for peer in fifo.peers)
+            if not (has_heard_all and fifo.guarantees_copy and not fifo.is_uncopied):
+                self._set_view(_with_lossy(station.view, [station.table.timeline.runs(station.own)[-1].id]))
+        self.is_store_in_doubt = False
+
     # ---- views of other stations ----
 
-    def answer_non_member(self, slot: int) -> None:
-        """Send the view, at most once per heartbeat, to a non-member, which cannot learn it otherwise."""
+    def send_claims(self, slot: int) -> None:
+        """Send full CLAIMS, at most once per heartbeat, to a station that may get no others, such as a non-member."""
         station = self.station
         if station.now - self._view_sent_at.get(slot, -station.settings.heartbeat) >= station.settings.heartbeat:
             self._view_sent_at[slot] = station.now
@@ -83,6 +104,8 @@ class Group:
         if reported is None:
             return True
         self._note_copies(sender, claims)
+        if claims.lossy and claims.lossy != self.station.view.lossy:
+            self._set_view(_with_lossy(self.station.view, (cause for cause in claims.lossy if cause in RUN_IDS)))
         if reported.serving and sender in self.station.view.joining:
             self._set_view(replace(self.station.view, joining=self.station.view.joining - {sender}))
         view = self.station.view

@@ -21,6 +21,7 @@ from roamcast.middleware.model.host_state import HostState, pack_state
 from roamcast.middleware.model.rows import Row, SpoolItem, Vector
 from roamcast.middleware.model.settings import MIB, SECOND
 from roamcast.middleware.model.station_frames import Claims, Snapshot, SnapshotReq
+from roamcast.middleware.model.timeline import Run
 from roamcast.middleware.model.writes import (
     UNREVIEWED,
     HostEntry,
@@ -88,6 +89,11 @@ class Sponsor:
             last_position=station.table.last_position,
             hlc=station.hlc,
             view=replace(station.view, serving=False, retiring=0, handing_over=False),
+            runs=tuple(
+                Run(slot, id, after)
+                for slot, stream in enumerate(station.table.origins if complete else ())
+                for after, id in station.table.timeline.starts(slot, stream.settled, stream.delivered)
+            ),
         )
         station.out.append(SendPeer(sender, snapshot))
 
@@ -229,7 +235,7 @@ class JoiningStation:
             writes += [PutLast(value), *([PutItems((kept,))] if kept.size else [])]
         if part.complete:
             streams = tuple((slot, n, n, n) for slot, n in enumerate(part.delivered) if n)
-            writes += [PutStreams(streams, part.last_position, part.hlc), PutSettled(part.settled)]
+            writes += [PutStreams(streams, part.last_position, part.hlc), PutSettled(part.settled), *part.runs]
             writes += [PutUnexplained(UNREVIEWED), PutView(replace(part.view, sponsor=0))]
         station.persist(*writes)
         self._due = station.now

@@ -24,6 +24,7 @@ from roamcast.middleware.model.rows import (
     wildcard_of,
 )
 from roamcast.middleware.model.senders import TableSums
+from roamcast.middleware.model.timeline import Timeline
 from roamcast.middleware.model.writes import DurableState
 
 _position = attrgetter("position")
@@ -84,6 +85,8 @@ class MessageTable:
             ensure(self.origins[slot].stored == max(stream.stored, stream.floor), f"stream {slot} lacks rows")
         self.last_position = image.last_position
         """The position of the last delivered entry. Positions start at 1 and are never reused."""
+        self.timeline = Timeline(image.runs)
+        """The runs in which the entries were written."""
         self._log_first = 1
         self._log: list[Row | None] = []
         self._bytes = [0]

@@ -18,6 +18,7 @@ from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailLinkFrame
 from roamcast.middleware.model.rows import HostId, Kind, Row, SpoolItem, Vector
+from roamcast.middleware.model.timeline import Run, RunStarts
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import HostEntry, LastValue, RecordImage
 
@@ -167,6 +168,8 @@ class DataBatch:
     """The entries, in ascending order of number."""
     live: LiveTags = ()
     """The live messages that precede the entries."""
+    runs: RunStarts = ()
+    """The runs in which the entries, and the one before the first, were written."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -221,6 +224,8 @@ class Claims:
     """False while the sender discards the entries of its peers, because its disk is full."""
     is_uncopied: bool = False
     """True while the sender is in its own `View.uncopied`."""
+    runs: tuple[tuple[int, int], ...] = ()
+    """In a full frame, (slot, id) pairs: the run in which the last stored entry of that stream was written."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -291,6 +296,7 @@ class HandoffReq:
     """True if the host carries its position itself, so that the answer needs no spool."""
     parts: tuple[int, ...] = ()
     """The indices of the spool parts that have already arrived."""
+    proof: bytes = b""
 
 
 @dataclass(slots=True, frozen=True)
@@ -445,6 +451,8 @@ class Snapshot:
     """The sponsor's hybrid clock."""
     view: View
     """The sponsor's view of the group."""
+    runs: tuple[Run, ...] = ()
+    """The runs in which the entries from `settled` to `delivered` were written."""
 
 
 GroupFrame = Adopt | AdoptPart | Adopted | Reserve | Reserved | SnapshotReq | Snapshot

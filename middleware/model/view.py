@@ -81,8 +81,9 @@ class View:
     """The slot of the last station that continued from an old copy of a store; 0 if there is none. Anything that the
     stations in lower slots did after that copy is lost."""
     lossy: tuple[int, ...] = ()
-    """The lost stations that may have had the only copy of an acknowledged entry, ascending. No station knows whom such
-    entries were meant for, so every host is notified of a gap."""
+    """The causes by which an acknowledged entry may have been lost, ascending: the slots of lost stations that may have
+    had its only copy, and the ids of runs that may have overwritten it. No station knows whom such entries were meant
+    for, so every host is notified of a gap."""
     uncopied: frozenset[int] = frozenset()
     """The members, possibly including this one, that may have delivered an entry which has no second copy yet."""
     joining: frozenset[int] = frozenset()

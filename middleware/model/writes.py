@@ -14,6 +14,7 @@ from roamcast.middleware.model.config_records import LanImage, LanWrite
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, InvitationImage, InvitationWrite, PutInvitation
 from roamcast.middleware.model.rows import HostId, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.timeline import Run
 from roamcast.middleware.model.view import View
 
 RecordKey = tuple[int, int, int]
@@ -453,6 +454,7 @@ Write = (
     | DropUnexplained
     | PutTopicDrafts
     | PutStart
+    | Run
     | PutClock
     | PutClockLag
     | PutView
@@ -494,6 +496,8 @@ class DurableState:
     """The last known lag of the station's wall clock behind the fastest of its peers, in microseconds."""
     starts: int = 0
     """The number of times that the station has started."""
+    runs: list[Run] = field(default_factory=list)
+    """The runs of this station and of its peers, in the order in which they became known."""
     records: dict[RecordKey, RecordImage] = field(default_factory=dict)
     """The active custody records."""
     spools: dict[RecordKey, list[SpoolLine]] = field(default_factory=dict)
@@ -605,6 +609,8 @@ class DurableState:
                 self.topic_drafts = dict(drafts)
             case PutStart(starts):
                 self.starts = starts
+            case Run():
+                self.runs.append(write)
             case PutClockLag(lag):
                 self.clock_lag = lag
             case PutClock(hlc):

@@ -18,7 +18,7 @@ stream or of the receiver's mail than it has acknowledged. The receiver answers 
 
 A healthy station's `Link` can look the same if newer entries or mail overtook it through a third station. The receiver
 of `WentBack` therefore compares the report with its current counters, and resends `Link` if they refute it. A boot id
-that has passed this check is exempt from it, because a store cannot roll back while its process runs.
+that has passed this check is exempt from it, and CLAIMS reveal a process that was reverted with its memory.
 
 After a start, the station assigns no numbers until all peers have answered, or until one has and `SETTLE` has given the
 others time to object. If its store may lack commits, the driver waits until no member is `awaited`.

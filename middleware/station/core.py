@@ -51,6 +51,7 @@ from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.rows import PRESENCE, HostId, Item, Kind, Row, SpoolItem
 from roamcast.middleware.model.settings import SECOND, Settings, earliest
 from roamcast.middleware.model.station_frames import LiveCast
+from roamcast.middleware.model.timeline import Run
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
@@ -135,7 +136,7 @@ class StationCore:
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
-        caches = (self.expiry, self.presence, self.quotas, self.sessions.evidence)
+        caches = (self.expiry, self.presence, self.quotas)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
@@ -151,6 +152,13 @@ class StationCore:
         self.live.tag_own_entry(row)
 
     # ---- ticks ----
+
+    def begin_run(self, id: int) -> None:
+        """Begin a run with a random `id` of `RUN_IDS`: before the first tick, and before the tick after a pause."""
+        station = self.station
+        table = station.table
+        run = Run(station.own, id, table.origins[station.own].stored, table.last_position)
+        station.persist(table.timeline.add(run))
 
     def begin(self, now: int, wall: int, clock: ClockState = TRUSTED) -> None:
         """Open a tick at the monotonic time `now` and the UTC time `wall`, with the verdict on the system clock."""
@@ -202,7 +210,6 @@ class StationCore:
         station.clock_jumped_at = now
         self.live.start()
         self.failover.start()
-        self.sessions.evidence.start()
         if self.joining_station is not None:
             return
         if self._unused_items:
@@ -280,7 +287,7 @@ class StationCore:
                 self.joining_station.receive_claims(frame)
             return
         if slot not in station.fifo.peers:
-            self.group.answer_non_member(slot)
+            self.group.send_claims(slot)
             return
         self._note_alive(slot)
         # Any other frame may leave work for `expire`, which a driver omits after a routine tick (`is_routine`).
@@ -293,9 +300,13 @@ class StationCore:
             # that precede it.
             self.live.learn(frame)
             rows, effects = station.fifo.receive_data(slot, frame, station.now)
+            runs, station.fifo.new_runs = station.fifo.new_runs, []
             for row in rows:
-                station.persist(PutRow(row))
+                station.persist(*runs, PutRow(row))
+                runs = []
             station.out += effects
+            if station.fifo.forks:
+                self._report_forks()
             if rows:
                 self._delivery.run(frame.origin)
         elif isinstance(frame, sf.Claims):
@@ -303,6 +314,8 @@ class StationCore:
             self.sessions.announce_loss()
             if is_member:
                 station.out += station.fifo.receive_claims(slot, frame, station.now)
+            if station.fifo.forks:
+                self._report_forks()
         elif isinstance(frame, sf.Nack):
             station.out += self.live.tagged(station.fifo.receive_nack(slot, frame))
         elif isinstance(frame, sf.BodyFrame):
@@ -310,6 +323,10 @@ class StationCore:
         # The configuration has a core of its own, to which the driver passes its frames.
         elif not isinstance(frame, LanFrame):
             self._receive_group(slot, frame)
+
+    def _report_forks(self) -> None:
+        self.group.note_forks()
+        self.sessions.announce_loss()
 
     def receive_after_gap(self, slot: int, cast: LiveCast) -> None:
         """Handle a live message from station `slot`, whose earlier ones the driver has dropped and are not awaited."""
@@ -358,6 +375,9 @@ class StationCore:
                 return  # a late duplicate: the snapshot is complete
             case sf.HandoffReq():
                 frame = replace(frame, host_id=HostId(*frame.host_id))  # a program's own frame may have a plain tuple
+                # The peer cannot read this station's proof, and its WELCOME would replace it.
+                if self.sessions.evidence.reveals_rollback(frame.host_id.number, frame.proof):
+                    return
                 # The successor of a retiring station answers, once that station has ended.
                 may_answer = not self.station.view.handing_over and not self.drain.holds(frame.host_id)
                 if may_answer and self.handoff.receive(slot, frame):
@@ -538,10 +558,6 @@ class StationCore:
         """Replace the cluster layout. The caller has validated `layout`."""
         self.station.fifo.set_layout(layout)
 
-    def store_was_copied(self) -> None:
-        """Note that the store was copied into place since the last start, so that it may be an old copy."""
-        self.sessions.evidence.store_was_copied()
-
     def set_secret(self, secret: bytes) -> None:
         """Set the secret behind the proofs that hosts get. Every copy of this station's directory must have it."""
         self.sessions.evidence.set_secret(secret)
@@ -643,13 +659,14 @@ class StationCore:
         self.station.replacements = replacements
 
     def doubt_store(self) -> None:
-        """Note that the store may lack its last commits. Until `set_linked`, the loss of a peer then causes a gap."""
+        """Note that the store may lack its last commits. That causes a gap, unless all peers can rule out a loss."""
         self.group.is_store_in_doubt = True
 
     def set_linked(self) -> None:
         """Allow new message numbers, because a peer's LINK has shown that the store was not rolled back."""
         self.station.linked = True
-        self.group.is_store_in_doubt = False
+        self.group.end_doubt()
+        self.sessions.announce_loss()
         for session in list(self.station.channels.values()):
             if session.record.session_confirmed:
                 self.presence.confirmed(session)  # "online" precedes the messages that have waited

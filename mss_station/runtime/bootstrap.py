@@ -18,6 +18,7 @@ from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.errors import StoreFull
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.writer import DeliveryLog
+from roamcast.mss_station.runtime.pauses import new_run_id
 from roamcast.mss_station.store import Durability, StationIdentity, Store
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
@@ -114,17 +115,19 @@ def _founders(registry: Directory, slot: int) -> tuple[int, ...]:
 
 
 def make_core(registry: Directory, slot: int, image: DurableState) -> StationCore:
-    """Build a core from the stored state and the registry's settings.
+    """Build a core from the stored state and the registry's settings. Its first tick begins a new run.
 
     If the store has no membership view yet, every station in the registry is a member.
     """
-    return StationCore(
+    core = StationCore(
         slot=slot,
         founders=_founders(registry, slot),
         settings=registry.settings(),
         image=image,
         encode_item=encode_item,
     )
+    core.begin_run(new_run_id())
+    return core
 
 
 def prime_core(registry: Directory, core: StationCore) -> None:
@@ -142,17 +145,12 @@ class CurrentCore:
     """A stable reference to the station's core, which the engine replaces when it reloads from the store.
 
     Parts that are built before the engine use this reference in place of `Engine.core`.
-
-    Args:
-        was_copied: Whether the station's directory has been copied since the last start.
     """
 
-    def __init__(self, registry: Directory, slot: int, image: DurableState, *, was_copied: bool = False) -> None:
+    def __init__(self, registry: Directory, slot: int, image: DurableState) -> None:
         self._registry = registry
         self.slot = slot
         self.core = make_core(registry, slot, image)
-        if was_copied:
-            self.core.store_was_copied()
 
     def reload(self, image: DurableState) -> None:
         """Replace the core by one built from `image`."""

@@ -41,6 +41,7 @@ from roamcast.mss_station.runtime.dispatch import Dispatcher
 from roamcast.mss_station.runtime.item_budget import ItemBudget
 from roamcast.mss_station.runtime.live_step import LiveStep
 from roamcast.mss_station.runtime.participant import Participant
+from roamcast.mss_station.runtime.pauses import PauseDetector, new_run_id
 from roamcast.mss_station.runtime.spacing import TickSpacing
 from roamcast.mss_station.runtime.upgrade_pause import UpgradePause
 from roamcast.mss_station.store import Store, StoreWrite
@@ -118,6 +119,7 @@ class Engine:
         self._group_clock.set_peers([info.slot for info in registry.stations()])
         self._clock_state = TRUSTED
         """The verdict on the system clock with which the latest tick began."""
+        self._pauses = PauseDetector(*self.clock.both())
         self._disk = disk
         self._store = store
         self._log = log
@@ -284,6 +286,9 @@ class Engine:
         if self._group_clock.state is not self._clock_state:
             self._clock_state = self._group_clock.state
             self.peers.live.send_clocks()
+        if self._pauses.observe(now, self._system_wall):
+            self._pauses.has_paused = False
+            core.begin_run(new_run_id())
         core.begin(now, self._wall, self._clock_state)
         core.set_round_trips(self.peers.round_trips)
         if not is_routine or self._is_due(now):
@@ -507,7 +512,7 @@ class Engine:
             self.open_tick()
             self.core.set_linked()
             if self._is_store_in_doubt:
-                self.after_commit(self._clear_doubt)  # this tick may record the gap for a peer that was lost
+                self.after_commit(self._clear_doubt)  # this tick may record the gap
             self.loop.wake()  # services may hold requests that waited for this
 
     def _clear_doubt(self, committed: bool) -> None:
@@ -544,6 +549,7 @@ class Engine:
     def _check_clock(self) -> None:
         self._group_clock.set_peers([info.slot for info in self._registry.stations()])
         self._group_clock.run_timers(*self.clock.both())
+        self._pauses.observe(*self.clock.both())
 
     def _check_not_rolled_back(self) -> None:
         if self.peers.rollback_reason is not None:

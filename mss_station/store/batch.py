@@ -29,6 +29,7 @@ from roamcast.middleware.model.config_records import (
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.invitations import DropInvitation, PutInvitation
 from roamcast.middleware.model.rows import STATION_KINDS, MessageId, SpoolItem
+from roamcast.middleware.model.timeline import Run
 from roamcast.middleware.model.writes import (
     DropDuplicates,
     DropHeld,
@@ -88,6 +89,7 @@ from roamcast.mss_station.store.payloads import find_row
 from roamcast.mss_station.store.postponed import PostponedWrite, write_postponed
 from roamcast.mss_station.store.replicated import write_duplicates, write_host_states
 from roamcast.mss_station.store.retained import write_values
+from roamcast.mss_station.store.runs import write_runs
 from roamcast.mss_station.store.spools import SpoolWrite, write_items, write_spool
 from roamcast.mss_station.store.tables import BACKLOG, HELD, HOST, HOST_STATE, MESSAGE, RECORD, SELF, STREAM
 from roamcast.mss_station.store.tail import DropTail, PutTail, TailWrite, write_tail
@@ -374,6 +376,9 @@ class Batch:
     def _put_clock_lag(self, write: PutClockLag) -> None:
         self._own["clock_lag"] = write.lag
 
+    def _add_run(self, write: Run) -> None:
+        self._lists.setdefault(write_runs, []).append(write)
+
     def _group_write(self, write: GroupWrite) -> None:
         self._lists.setdefault(write_group, []).append(write)
 
@@ -417,6 +422,7 @@ ADD_WRITE: Final[dict[type, Callable[[Batch, Any], None]]] = {
     DropHost: Batch._drop_host,
     PutHighestForgotten: Batch._put_highest_forgotten,
     PutStart: Batch._put_start,
+    Run: Batch._add_run,
     PutClock: Batch._put_clock,
     PutClockLag: Batch._put_clock_lag,
     PutHeld: Batch._put_held,

@@ -18,6 +18,7 @@ from roamcast.mss_station.store.payloads import find_payload
 from roamcast.mss_station.store.postponed import load_postponed
 from roamcast.mss_station.store.replicated import load_duplicates
 from roamcast.mss_station.store.retained import load_values
+from roamcast.mss_station.store.runs import load_runs
 from roamcast.mss_station.store.tables import HELD, MESSAGE, RECORD, SPOOL, SPOOL_ITEM, STREAM
 
 ABOVE_FLOOR: Final = "WHERE id > ? AND id <= ?"
@@ -40,6 +41,7 @@ def load_state(
     state.starts, state.last_position, state.hlc = own.starts, own.last_position, own.hlc
     state.clock_lag, state.highest_forgotten = own.clock_lag, own.highest_forgotten
     state.streams = {slot: Stream(*counters) for slot, *counters in STREAM.all(connection)}
+    state.runs = load_runs(connection)
     check_log(connection)
     for slot, stream in state.streams.items():
         for values in MESSAGE.select(connection, ABOVE_FLOOR, _above_floor(slot, stream.floor)):

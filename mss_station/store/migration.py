@@ -144,6 +144,8 @@ def _from_8(connection: Connection) -> None:
     for table in tables.ARCHIVES:
         _delete_corrupt_rows(connection, table)
     for table in tables.ALL:
+        if table is tables.RUN:
+            continue
         if table.has_payload and "item_checksum" not in stored_columns(connection, table.name):
             connection.execute(f"ALTER TABLE {table.name} RENAME COLUMN checksum TO item_checksum")
         for column in table.checksum_columns:
@@ -158,7 +160,9 @@ def _from_8(connection: Connection) -> None:
 
 
 def _from_9(connection: Connection) -> None:
-    """Change no table. The number keeps out a release that may run without failover, which hosts' tokens rely on."""
+    """Add the runs. All that the store holds belongs to the run 0, which ends where the first one begins."""
+    _create(connection, "run")
+    tables.RUN.start_count(connection)
 
 
 def _delete_corrupt_rows(connection: Connection, table: Table) -> None:

@@ -1,4 +1,4 @@
--- The store of a station, format 9: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
+-- The store of a station, format 10: a `DurableState` (middleware/model/writes.py), station mail, and the tail of the
 -- delivery log. A change to a table needs a new SCHEMA_VERSION and a step in migration.py.
 --
 -- Times are UTC microseconds. Unsigned 64-bit numbers (incarnation, generation) are stored as signed integers with the
@@ -47,6 +47,16 @@ CREATE TABLE stream (
     floor INTEGER NOT NULL,
     settled INTEGER NOT NULL DEFAULT 0,
     checksum INTEGER NOT NULL DEFAULT 0
+);
+
+-- The runs of this station and of its peers (middleware/model/timeline.py). They are kept for ever.
+CREATE TABLE run (
+    serial INTEGER PRIMARY KEY,         -- from 0, in the order in which they became known
+    slot INTEGER NOT NULL,
+    id INTEGER NOT NULL,
+    last_number INTEGER NOT NULL,       -- of that station's stream, before the run
+    last_position INTEGER NOT NULL,     -- of this station's log, before a run of its own; otherwise 0
+    checksum INTEGER NOT NULL
 );
 
 -- The message log.

@@ -2,7 +2,6 @@
 
 DIR/lock             held with flock by the one process that may change the directory
 DIR/went-back        marks a directory that was found to be an old copy
-DIR/origin           the inode of the store at the last start
 DIR/peers-seen.json  the latest boot of each peer that has linked to this station
 """
 
@@ -13,7 +12,6 @@ import json
 import logging
 import os
 import shutil
-import struct
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -45,40 +43,6 @@ def check_not_rolled_back(path: Path) -> None:
     if (reason := rollback_reason(path)) is not None:
         remedy = f"If you have since restored the newer files into this directory, remove {path / ROLLBACK_MARKER}"
         raise StoreWentBack(f"{path} is marked as rolled back and is left unchanged: {reason}. {remedy}")
-
-
-ORIGIN_FILE: Final = "origin"
-FS_IOC_GETVERSION: Final = 0x80087601
-"""Linux's request for an inode's generation, which changes when a new file reuses the inode's number."""
-
-
-def was_copied(path: Path, store: str) -> bool:
-    """Return whether the file `store` is another file than at the last call.
-
-    This is no proof of a rollback: moving the directory to another volume has the same effect. Call it before
-    SQLite opens the store, because closing a descriptor of the file releases all of the process's locks on it.
-    """
-    try:
-        origin = _identity_of(path / store)
-    except OSError:
-        return False
-    try:
-        recorded = (path / ORIGIN_FILE).read_bytes()
-    except OSError:
-        recorded = None
-    if recorded == origin.encode():
-        return False
-    with suppress(KeyFileError):
-        replace_file(path / ORIGIN_FILE, origin)
-    return recorded is not None
-
-
-def _identity_of(path: Path) -> str:
-    with path.open("rb") as file:
-        generation = 0
-        with suppress(OSError):  # not every file system has one
-            (generation,) = struct.unpack_from("I", fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8)))
-        return f"{os.fstat(file.fileno()).st_ino} {generation}\n"
 
 
 _log = logging.getLogger("roamcast.station")

@@ -25,6 +25,7 @@ from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
 from roamcast.middleware.model.mail_records import Mail, MailAcks
 from roamcast.middleware.model.rows import PRESENCE, Item, Kind, Row, SpoolItem, Steps
 from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
+from roamcast.middleware.model.timeline import RUN_IDS, Run
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport.codec import DOWN, JOIN, JOIN_ANSWER, PEER, UP, encode_item
@@ -251,6 +252,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         (_row(70_001, Kind.MAIL, b"x"), _row(70_004, Kind.MAIL, b"y")),
         ((70_001, Past(((WALL, 5),), WALL - 500_001)), (70_004, Past())),
     ),
+    "rows-runs": sf.DataBatch(3, (_row(70_001, Kind.MAIL, b"x"),), (), ((9, RUN_IDS[0]), (70_000, RUN_IDS[-1]))),
     "peer-fragment": Fragment(1_024, 70_000, b"piece"),
     "peer-fragment-tag": Fragment(1_024, 70_000, b"piece", 2**47),
     "mark": sf.Mark(86_400_000_000),
@@ -323,6 +325,9 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "claims-full": sf.Claims(True, ((0, 9),), ((0, 9),), ((0, 8),), 0, 0, (1, 4), GroupView((1, 4, 9), serving=False)),
     "claims-lossy": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 70_000),)),
     "claims-disk-full": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 9),), False, True),
+    "claims-runs": sf.Claims(
+        True, ((3, 9),), (), (), 0, 0, (), CLOSING, None, (4, RUN_IDS[0]), runs=((3, RUN_IDS[-1]),)
+    ),
     "claims-closing": sf.Claims(False, (), (), (), 0, 0, (), CLOSING),
     "claims-gateway": sf.Claims(
         False,
@@ -344,6 +349,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "keep": sf.Keep(3, (69_990, 70_005)),
     "kept": sf.Kept(3, (70_005,)),
     "handoff-req": sf.HandoffReq(HOST_ID, 9, 8, -17, False, (0, 2)),
+    "handoff-req-proof": sf.HandoffReq(HOST_ID, 9, 8, -17, True, (), b"proof"),
     "state": sf.State(HOST_ID, 9, True, ACKED, PAST, False, 0, WALL, 2, {"b": b"", "aa": b"\1"}),
     "spool-part": sf.SpoolPart(HOST_ID, 9, 1, 2, (SpoolItem(3, 70_000, SPOOLED, len(SPOOLED)), ON_TOPIC)),
     "handoff-nack": sf.HandoffNack(HOST_ID, 9, "stale", 10),
@@ -420,6 +426,7 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
         70_008,
         WALL,
         VIEW,
+        (Run(3, RUN_IDS[0], 69_000),),
     ),
     "snapshot-empty": sf.Snapshot(
         sf.SnapshotReq(0), sf.SnapshotReq(0), (), (), (), (), (), False, (), (), 0, 0, View((1,), serving=False)

@@ -14,6 +14,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.host_state import HostState, pack_state, unpack_progress, unpack_state
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.rows import HostId, Kind, Row, SpoolItem, Vector
+from roamcast.middleware.model.timeline import RUN_IDS
 from roamcast.transport import limits
 from roamcast.transport.limits import COUNTER_MAX, INT64_MAX, SLOT_MAX
 from roamcast.transport.wire.cbor import ARRAY, BYTES, MAP, Reader, key_order
@@ -27,6 +28,8 @@ _PROGRESS_KINDS: Final = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.PROGR
 SPOOLED_PLAIN: Final = 3
 SPOOLED_ON_TOPIC: Final = 6
 """Array lengths of a spool entry without and with a topic."""
+RUNS_MAX: Final = 1 << 16
+"""The most runs that a frame names."""
 SLOTS_BYTES_MAX: Final = (SLOT_MAX >> 3) + 1
 
 
@@ -235,6 +238,9 @@ HOST_ID = Field(lambda reader: HostId(*_HOST_ID_PARTS.read(reader)), _HOST_ID_PA
 MEMBER = integer(1, SLOT_MAX)
 """The slot of a current or former member. Slot 0 is never assigned."""
 SLOTS = Field(_read_slots, _plain_slots)
+RUN_ID = integer(0, RUN_IDS[-1])
+LOSSY = array(RUN_ID, RUNS_MAX)
+"""`View.lossy`, which has slots and the ids of runs."""
 HOST_STATE = Field(_read_host_state, pack_state)
 PART = integer(0, limits.SPOOL_PARTS_MAX)
 NUMBERS = ascending(COUNTER, limits.NUMBERS_MAX, lambda n: int(n))

@@ -12,6 +12,7 @@ from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.backlog import Duplicate
 from roamcast.middleware.model.rows import Row, Vector
+from roamcast.middleware.model.timeline import RUN_IDS, Run
 from roamcast.middleware.model.view import Closing, Ending, GroupView, View
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, HostEntry, LastValue, Legacy, RecordImage
 from roamcast.transport import limits
@@ -21,8 +22,11 @@ from roamcast.transport.wire.fields import (
     EXT,
     HOST_ID,
     HOST_STATE,
+    LOSSY,
     MEMBER,
     PART,
+    RUN_ID,
+    RUNS_MAX,
     SLOTS,
     SPOOL_ITEM,
     ascending,
@@ -143,7 +147,7 @@ def _read_slot_set(reader: Reader) -> frozenset[int]:
 _SLOT_SET = Field(_read_slot_set, SLOTS.plain)
 _CLOSED = _by_slot(SLOT)
 _FINAL = _by_slot(record(Ending, SLOT, COUNTER, VECTOR))
-_VIEW = group(SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT, SLOTS, _SLOT_SET, _SLOT_SET)
+_VIEW = group(SLOTS, _CLOSED, _FINAL, _SLOT_SET, FLAG, SLOT, SLOT, FLAG, SLOT, LOSSY, _SLOT_SET, _SLOT_SET)
 _VIEW_FIELDS = attrgetter(*[field.name for field in fields(View)])
 
 
@@ -151,7 +155,7 @@ def _read_durable_view(reader: Reader) -> View:
     view = View(*_VIEW.read(reader))
     _check_nested(reader, view.members, view.closed, view.final)
     _check_nested(reader, view.closed, view.released)
-    _check_nested(reader, view.closed, view.lossy)
+    _check_nested(reader, view.closed, [cause for cause in view.lossy if cause not in RUN_IDS])
     _check_nested(reader, view.members, view.uncopied | view.joining)
     return view
 
@@ -203,5 +207,6 @@ GROUP_LAYOUTS: Final[tuple[Layout[Any], ...]] = (
         NATURAL,
         NATURAL,
         _DURABLE_VIEW,
+        added=(array(record(Run, MEMBER, RUN_ID, COUNTER, NATURAL), RUNS_MAX),),
     ),
 )

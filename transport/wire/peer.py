@@ -8,6 +8,7 @@ from typing import Any, Final
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.host_frames import PROOF_BYTES_MAX
 from roamcast.middleware.model.rows import Row, SpoolItem
 from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
 from roamcast.transport import limits
@@ -18,8 +19,11 @@ from roamcast.transport.wire.fields import (
     HOST_ID,
     LIVE_PAST,
     LIVE_TAGS,
+    LOSSY,
     NUMBERS,
     PART,
+    RUN_ID,
+    RUNS_MAX,
     SLOTS,
     SPOOL_ITEM,
     ascending,
@@ -63,7 +67,7 @@ class _BatchLayout(Layout[frames.DataBatch]):
         for _ in range(reader.count(limits.ROWS_MAX)):
             rows.append(read_row(reader, origin, before, may_be_short=True))
             before = rows[-1].n
-        return frames.DataBatch(origin, tuple(rows), LIVE_TAGS.read(reader))
+        return frames.DataBatch(origin, tuple(rows), *[part.read(reader) for part in self.parts[2:count]])
 
 
 class _BodyLayout(Layout[frames.Body]):
@@ -95,6 +99,10 @@ def _plain_rows(rows: tuple[Row, ...]) -> list[Any]:
 
 _ROWS = Field(lambda reader: (), _plain_rows)  # read by _BatchLayout
 _SLOT_LIST = array(SLOT, limits.STATIONS_MAX)
+_RUN_STARTS = ascending(group(COUNTER, RUN_ID), RUNS_MAX, itemgetter(0))
+_LAST_RUNS = ascending(group(SLOT, RUN_ID), limits.STATIONS_MAX, itemgetter(0))
+_PARTS = array(PART, limits.SPOOL_PARTS_MAX)
+_PROOF = octets(0, PROOF_BYTES_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
@@ -122,7 +130,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
     Layout(34, frames.NoLink),
     Layout(35, frames.Refusal, _CODE, _TEXT),
     Layout(36, LiveClock, NATURAL, NATURAL, optional(POSITION), NATURAL),
-    _BatchLayout(40, frames.DataBatch, SLOT, _ROWS, LIVE_TAGS),
+    _BatchLayout(40, frames.DataBatch, SLOT, _ROWS, LIVE_TAGS, added=(_RUN_STARTS,)),
     Layout(
         41,
         frames.Claims,
@@ -133,7 +141,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
         _SLOT_LIST,
         GROUP_VIEW,
         _BEYOND,
-        added=(_SLOT_LIST, PAIRS, FLAG, FLAG),
+        added=(LOSSY, PAIRS, FLAG, FLAG, _LAST_RUNS),
     ),
     Layout(42, frames.Nack, SLOT, COUNTER, COUNTER),
     Layout(43, frames.Pull, SLOT, NATURAL, NUMBERS),
@@ -154,7 +162,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
         NATURAL,
         octets(0, limits.BODY_BYTES_MAX),
     ),
-    Layout(48, frames.HandoffReq, HOST_ID, NATURAL, NATURAL, POSITION, FLAG, array(PART, limits.SPOOL_PARTS_MAX)),
+    Layout(48, frames.HandoffReq, HOST_ID, NATURAL, NATURAL, POSITION, FLAG, _PARTS, added=(_PROOF,)),
     Layout(49, frames.State, HOST_ID, NATURAL, FLAG, VECTOR, VECTOR, FLAG, NATURAL, NATURAL, PART, EXT),
     Layout(50, frames.SpoolPart, HOST_ID, NATURAL, PART, PART, array(SPOOL_ITEM, limits.SPOOL_ENTRIES_MAX)),
     Layout(51, frames.HandoffNack, HOST_ID, NATURAL, _CODE, NATURAL),

@@ -170,6 +170,7 @@ def copy_state(state: DurableState) -> DurableState:
         hlc=state.hlc,
         clock_lag=state.clock_lag,
         starts=state.starts,
+        runs=list(state.runs),
         records=dict(state.records),
         spools={key: list(entries) for key, entries in state.spools.items()},
         items=dict(state.items),

@@ -30,8 +30,9 @@ from roamcast.middleware.model.effects import (
 from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
+from roamcast.middleware.model.timeline import RUN_IDS, Run
 from roamcast.middleware.model.topics import Topics
-from roamcast.middleware.model.writes import DurableState, PutStart
+from roamcast.middleware.model.writes import DurableState, PutStart, Stream
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
 from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item
 from roamcast.middleware.simulator.engine.links import (
@@ -60,6 +61,11 @@ RESTATE_PAUSE = 3_000
 
 def _ignore(node: StationNode, effect: GroupEffect | Notice) -> None:
     """Ignore an effect that is meant for the operator."""
+
+
+def false_rollback(node: StationNode, notice: Notice) -> None:
+    """Raise the violation for a station that reports a rollback which has not happened."""
+    raise Violation("false rollback", [f"station {node.slot} reports {notice.event}: {notice.fields}"])
 
 
 def _revocation_inputs(host: int) -> tuple[tuple[str, tuple[int]], ...]:
@@ -96,6 +102,8 @@ class StationNode:
         """Whether the station has stopped permanently."""
         self.on_group_effect: Callable[[StationNode, GroupEffect | Notice], None] = _ignore
         """Receiver of the effects that concern the operator or the configuration."""
+        self.on_rollback: Callable[[StationNode, Notice], None] = false_rollback
+        """Receiver of the alarms about a rollback."""
         self.check_delivery: Callable[[StationCore, list[HostSide], Msg | RetainedPage], None] | None = None
         """Optional checker of each MSG frame and its recipients."""
         self.crashes = 0
@@ -152,8 +160,8 @@ class StationNode:
 
     # ---- process ----
 
-    def start(self) -> None:
-        """Start the process on the state that its disk holds."""
+    def start(self, *, begins_run: bool = True) -> None:
+        """Start the process on the state that its disk holds. Unless it `begins_run`, it is taken to have run on."""
         if self.ended:
             return
         self.boot += 1
@@ -164,7 +172,10 @@ class StationNode:
         self._channels.clear()
         self._inbox.clear()
         self._tick_at = None
-        self.disk.write((PutStart(self.disk.state.starts + 1),))
+        state = self.disk.state
+        last_number = state.streams.get(self.slot, Stream()).stored
+        run = Run(self.slot, RUN_IDS[self.slot << 32 | self.boot], last_number, state.last_position)
+        self.disk.write((PutStart(state.starts + 1), *[run] * begins_run))
         self.disk.sync()
         self._trace.note("start", self.slot, self.boot)
         if self._late is not None:
@@ -558,8 +569,8 @@ class StationNode:
                 self._trace.note("reject", self.slot, code, text)
             case SlotGiven() | HandedOver() | Notice(_, "body-lost"):
                 self.on_group_effect(self, effect)
-            case Notice(_, "store-went-back" | "unproven-claim" as event, fields):
-                raise Violation("false rollback", [f"station {self.slot} reports {event}: {fields}"])
+            case Notice(_, "store-went-back" | "stream-forked"):
+                self.on_rollback(self, effect)
             case Notice(level, event):
                 self._trace.note("notice", self.slot, level, event)
             case Halt(text):

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from roamcast.mh_agent import Agent, Message
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Refused, Uack
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Hello, Reset, Uack
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.station.conftest import PING_S, RawHost
 from tests.support.waiting import TIMEOUT_S, until
@@ -67,12 +67,11 @@ def test_false_claims_of_a_rollback_stop_no_station(group, proof):
         station.restart()
     group.sync()
 
-    for slot, station in enumerate(group.stations, 1):
+    for slot in range(1, len(group.stations) + 1):
         for name in liars:
             with closing(RawHost(group.credential(name), slot)) as host:
                 host.send(Hello(PROTOCOL_VERSION, name, 77, False, 9, slot, 8, 0, 1, PING_S, proof=proof))
-                assert host.receive(Refused).code == "bad-claim"
-            until(lambda s=station, name=name: f"unproven-claim: host={name}" in s.output(), "the log names the host")
+                host.receive(Reset)
     ada = group.agent("ada")
     ada.send("ada", "served")
     assert next_text(ada) == "served"

@@ -56,6 +56,7 @@ def receive_through(agent, last):
     while last not in received:
         event = agent.receive(timeout=TIMEOUT_S)
         assert event is not None, f"only {received} arrived"
+        event.ack()
         received.append(event.body if isinstance(event, Message) else type(event))
     return received
 
@@ -234,11 +235,11 @@ def lone(tmp_path):
         yield group
 
 
-def test_a_lone_station_notices_only_when_a_host_brings_a_proof(lone):
+def test_a_lone_station_tells_its_hosts_and_stops_when_one_proves_the_loss(lone):
     station = lone.station("s1")
     broadcast(lone, "cy", "s1", [NEW])
     bob = lone.agent("bob")
-    assert receive_through(bob, NEW) == [EARLIER, NEW]
+    assert receive_through(bob, NEW) == [Discontinuity, EARLIER, NEW]
 
     lone.agent("ada", wait=False)
     assert_stops_as_rolled_back(station)
@@ -246,19 +247,6 @@ def test_a_lone_station_notices_only_when_a_host_brings_a_proof(lone):
     station_command("recover", station.directory)
     station.start()
     assert isinstance(bob.receive(timeout=TIMEOUT_S), Discontinuity)
-
-
-@pytest.mark.long
-def test_a_lone_station_that_has_refilled_its_log_and_restarted_only_logs_a_claim(lone):
-    station = lone.station("s1")
-    refill = [b"refill %d" % number for number in range(10)]
-    broadcast(lone, "cy", "s1", refill)
-    station.restart()
-
-    lone.agent("ada", wait=False)
-    until(lambda: "unproven-claim" in station.output(), "ada has claimed her receipts")
-    broadcast(lone, "cy", "s1", [NEW])
-    assert receive_through(lone.agent("bob"), NEW) == [EARLIER, *refill, NEW]
 
 
 @pytest.mark.long

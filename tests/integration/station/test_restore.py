@@ -199,7 +199,7 @@ def test_a_rolled_back_lone_station_stops_and_is_recovered(lone, agent, command,
     receipt = ada.send("bob", b"new")
     error = running.join()
     assert isinstance(error, StoreWentBack)
-    assert "host ada has had a session" in str(error) and "mss-station recover DIR" in str(error)
+    assert "host ada has proof of a run" in str(error) and "mss-station recover DIR" in str(error)
     assert "marked as rolled back" in refusal_to_run(directory)
     assert main(["health", str(directory)]) == main(["status", str(directory)]) == 3
     assert capsys.readouterr().out.count("mss-station recover DIR") == 2
@@ -216,8 +216,6 @@ def test_the_state_file_of_an_earlier_enrolment_does_not_stop_a_station(lone, ag
     visit(agent, "ada")
     lone.running["s1"].stop()
     os.replace(tmp_path / "bob.toml", tmp_path / "ada.toml")
-    for file in lone.path("s1").iterdir():
-        file.chmod(file.stat().st_mode)  # as a container's entry point does; this is not a copy
     running = lone.start("s1")
     bob = agent("ada")
     store(agent("cy"), "bob", b"m")

@@ -12,6 +12,7 @@ from tests.mutation.patches import (
     protocols,
     reference,
     regressions,
+    rollback,
     station_side,
     topics,
 )
@@ -28,5 +29,6 @@ AREAS = (
     protocols,
     reference,
     regressions,
+    rollback,
 )
 MUTANTS = {mutant.name: mutant for area in AREAS for mutant in area.MUTANTS}

@@ -237,7 +237,7 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/core.py",
             "FifoEntity.receive_data",
-            "if row.steps is None or row.n not in early:\n    early[row.n] = row",
+            "if row.steps is None or row.n not in early:\n    early[row.n] = row, batch.runs",
             "...\nself.stamps.resolve(row)",
         ),
     ),

@@ -15,7 +15,7 @@ BUDGETS: dict[str, dict[str, float]] = {
     "three stations: a message, at a peer with its recipient": {"calls": 889, "statements": 8, "syncs": 1},
     "three stations: a message, at the other peer": {"calls": 774, "statements": 8, "syncs": 1},
     "three stations: a ping": {"calls": 390},
-    "station: an empty start": {"calls": 8109, "statements": 103, "syncs": 2},
+    "station: an empty start": {"calls": 8174, "statements": 108, "syncs": 2},
     "station: a start, for each enrolled host": {"calls": 260},
     "agent: a start": {"calls": 763, "syncs": 3},
 }

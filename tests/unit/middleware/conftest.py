@@ -15,6 +15,7 @@ from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
 from roamcast.middleware.model.rows import Kind, Row, entry
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
+from roamcast.middleware.model.timeline import RUN_IDS
 from roamcast.middleware.model.writes import DurableState, RecordImage
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.simulator.engine.items import decode_item, encode_item
@@ -61,6 +62,7 @@ class Net:
         self.disks = {slot: DurableState() for slot in self.slots}
         self.cores: dict[int, StationCore] = {}
         self.hosts: dict[str, Host] = {}
+        self.run_ids = iter(RUN_IDS)
         self.connections = 0
         self.links: dict[int, tuple[int, Host]] = {}
         """(slot, host) of each open channel."""
@@ -90,6 +92,7 @@ class Net:
             image=copy_state(self.disks[slot]),
             encode_item=encode_item,
         )
+        self.cores[slot].begin_run(next(self.run_ids))
         self.cores[slot].set_secret(b"%d" % slot)
         self._withhold_tokens(self.cores[slot])
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]

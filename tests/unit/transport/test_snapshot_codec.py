@@ -118,11 +118,12 @@ DUPLICATE = [3, 6, 8, 1, 2, 41, -1]
 STATE = pack_state(HostState(1, (0, 5)))
 HOST = [1, 2, [3, 4, 5], False, [6], [[7, 8], [10, 10]]]
 VALUE = [[7, [9, 3, 0], 3, 5, 7, False], [3, 5, b"item"]]
-VIEW = [b"\x0e", [[2, 0], [3, 1]], [[2, [0, 5, [1]]]], b"\x04", True, 0, 0, False, 0, b"\x04", b"\x06", b"\x02"]
+VIEW = [b"\x0e", [[2, 0], [3, 1]], [[2, [0, 5, [1]]]], b"\x04", True, 0, 0, False, 0, [2, 1 << 47], b"\x06", b"\x02"]
 
 
 def snapshot_with(**changed: Any) -> bytes:
     plain = [REQUEST, REQUEST, [PLACED], [DUPLICATE], [HOST], [STATE], [VALUE], True, [0, 5], [0, 3], 9, 9, VIEW]
+    plain.append([[3, 1 << 47, 4, 0]])
     named = dict(zip([field.name for field in fields(sf.Snapshot)], plain, strict=True))
     assert changed.keys() <= named.keys()
     return dumps([78, *(named | changed).values()])
@@ -257,7 +258,7 @@ def test_a_bad_view_is_refused(at: int, wrong: Any) -> None:
         pytest.param(0, b"\x06", id="closed without being a member"),
         pytest.param(2, [[1, [0, 5, [1]]]], id="final without being closed"),
         pytest.param(3, b"\x02", id="released without being closed"),
-        pytest.param(9, b"\x02", id="lossy without being closed"),
+        pytest.param(9, [1], id="lossy without being closed"),
         pytest.param(10, b"\x10", id="uncopied without being a member"),
         pytest.param(11, b"\x10", id="joining without being a member"),
     ],

@@ -23,9 +23,10 @@ from roamcast.middleware.simulator.scenarios.stations.revocations import Revocat
 
 
 class Adversary:
-    """Schedules all load and faults of the fault phase."""
+    """Schedules all load and faults of the fault phase. The labels of durable messages begin with `prefix`."""
 
-    def __init__(self, seed: int, deployment: Deployment, operators: Operators) -> None:
+    def __init__(self, seed: int, deployment: Deployment, operators: Operators, prefix: str = "m") -> None:
+        self._prefix = prefix
         self._seed = seed
         self._deployment = deployment
         self._operators = operators
@@ -117,7 +118,7 @@ class Adversary:
         host = rng.choice(self._group.hosts)
         for _ in range(burst):
             self._sent += 1
-            label = f"m{self._sent}"
+            label = f"{self._prefix}{self._sent}"
             to: str | None = None
             if rng.random() < self._options.mail:
                 to = rng.choice(self._group.hosts).name
@@ -175,7 +176,7 @@ class Adversary:
         self._sent += 1
         host = rng.choice(self._group.hosts)
         topic = self._permissions.subscription(rng)
-        host.publish(f"m{self._sent}", rng.choice(("sub", "sub", "unsub")), topic, b"", True)
+        host.publish(f"{self._prefix}{self._sent}", rng.choice(("sub", "sub", "unsub")), topic, b"", True)
 
     # ---- hosts ----
 

@@ -87,25 +87,25 @@ def scenario(net) -> bool:
     return alive
 
 
-def crash_everywhere(make_net, slot: int, mutants: tuple[str, ...] = ()) -> int:
+def crash_everywhere(make_net, slot: int, mutants: tuple[str, ...] = (), tokenless: str = "") -> int:
     """Play the scenario with a crash before each effect of the station in turn. Return the number of effects."""
     for n in range(1_000):
-        net = make_net(1, 2, mutants=mutants)
+        net = make_net(1, 2, mutants=mutants, tokenless=tokenless)
         net.plan = {slot: n}
         if scenario(net):
             return n
     raise AssertionError("the scenario does not end")
 
 
-@pytest.mark.parametrize("slot", [1, 2])
-def test_a_crash_before_any_effect_loses_and_duplicates_nothing(make_net, slot):
-    assert crash_everywhere(make_net, slot) > 30
+@pytest.mark.parametrize(("slot", "tokenless"), [(1, ""), (2, ""), (2, "a")])
+def test_a_crash_before_any_effect_loses_and_duplicates_nothing(make_net, slot, tokenless):
+    assert crash_everywhere(make_net, slot, tokenless=tokenless) > 30
 
 
-@pytest.mark.parametrize(("mutant", "slot"), [("evict_split", 1), ("save:open", 2)])
-def test_a_missing_durable_write_is_detected(make_net, mutant, slot):
+@pytest.mark.parametrize(("mutant", "slot", "tokenless"), [("evict_split", 1, ""), ("save:open", 2, "a")])
+def test_a_missing_durable_write_is_detected(make_net, mutant, slot, tokenless):
     with pytest.raises((AssertionError, InvariantError)):
-        crash_everywhere(make_net, slot, (mutant,))
+        crash_everywhere(make_net, slot, (mutant,), tokenless)
 
 
 # ---- atomic writes ----

@@ -1,31 +1,36 @@
-"""A host's HELLO as evidence that the station's store is an old copy."""
+"""A host's proof as evidence that the station has gone back, and the gap after a store in doubt."""
 
 from __future__ import annotations
 
+from hashlib import blake2b
+
 import pytest
 
-from roamcast.middleware.custody.rollback import CLAIM_TIMEOUT
 from roamcast.middleware.membership.restore import NUMBERS_SINCE, numbers_skipped
 from roamcast.middleware.model import effects as fx
-from roamcast.middleware.model.host_frames import Refused, Reset
+from roamcast.middleware.model.host_frames import Welcome
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
+from roamcast.middleware.station.core import StationCore
 
 
 @pytest.fixture
-def lone(make_net):
-    net = make_net(1)
-    a, b = net.enrol("a"), net.enrol("b")
-    a.arrive(1)
-    b.arrive(1)
-    return net, a, b
+def net(make_net, mutant):
+    net = make_net(1, mutants=[mutant] if mutant else [])
+    for name in "abc":
+        net.enrol(name).arrive(1)
+    return net
 
 
-def roll_back(net, copy, *, is_copied=True):
+def roll_back(net, copy):
     net.disks[1] = copy
     net.restart(1)
-    if is_copied:
-        net.tick(1, lambda core: core.store_was_copied())
+
+
+def refill(net):
+    """Let c make the log longer than it ever was."""
+    net.hosts["c"].arrive(1)
+    net.hosts["c"].write(*[b"other"] * 20)
 
 
 def evidence(net):
@@ -33,108 +38,130 @@ def evidence(net):
     return [(notice.fields["host"], notice.fields["knows"]) for notice in notices]
 
 
-def claim(host):
-    """Send a HELLO without a proof, and return the answers."""
-    return host.hello(1, proof=b"")
+def proof_of_0_6_0(host, position):
+    key = blake2b(b"1", digest_size=32, person=b"roamcast proof").digest()
+    content = position.to_bytes(6)
+    return content + blake2b(content + host.number.to_bytes(8), digest_size=10, key=key).digest()
 
 
-def test_a_proof_stops_a_store_that_stayed_in_place(lone):
-    net, a, _ = lone
+@pytest.mark.rules("run_has_no_end")
+def test_a_proof_counts_after_the_log_was_refilled_and_the_station_restarted(net):
+    a, b, _ = net.hosts.values()
     copy = copy_state(net.disks[1])
-    a.write(b"m", to="b")
-    roll_back(net, copy, is_copied=False)
+    a.write(b"lost", to="b")
+    b.arrive(1)
+    roll_back(net, copy)
+    refill(net)
+    net.restart(1)
+    assert b.hello(1) == []
+    assert evidence(net) == [("b", "proof of log entries")]
+
+
+@pytest.mark.rules("unknown_run_accepted")
+def test_a_run_that_the_store_has_never_had(net):
+    b = net.hosts["b"]
+    copy = copy_state(net.disks[1])
+    net.restart(1)
+    refill(net)
+    b.arrive(1)
+    roll_back(net, copy)
+    assert b.hello(1) == []
+    assert evidence(net) == [("b", "proof of a run")]
+
+
+@pytest.mark.rules("receipts_unproven")
+def test_a_sender_reveals_a_rollback_within_one_run(net, monkeypatch):
+    """A snapshot with memory is resumed, and the clocks show nothing."""
+    a = net.hosts["a"]
+    copy = copy_state(net.disks[1])
+    a.write(b"lost", to="b")
+    monkeypatch.setattr(StationCore, "begin_run", lambda core, id: None)
+    roll_back(net, copy)
+    refill(net)
     assert a.hello(1) == []
-    assert [host for host, _ in evidence(net)] == ["a"]
+    assert evidence(net) == [("a", "proof of receipts")]
 
 
-def test_a_later_session(lone):
-    net, a, _ = lone
-    copy = copy_state(net.disks[1])
-    a.arrive(1)
-    roll_back(net, copy)
-    assert claim(a) == []
-    assert evidence(net) == [("a", "had a session")]
-
-
-def test_a_receipt_from_the_same_session(lone):
-    net, a, _ = lone
-    copy = copy_state(net.disks[1])
-    a.send(b"m", to="b")
-    roll_back(net, copy)
-    assert claim(a) == []
-    assert evidence(net) == [("a", "receipts for messages")]
-
-
-def test_a_position_that_other_messages_have_filled_since(lone):
-    net, a, b = lone
-    c = net.enrol("c")
-    copy = copy_state(net.disks[1])
-    a.send(b"lost", to="b")
-    b.ack()
-    roll_back(net, copy)
-    c.arrive(1)
-    c.write(b"1", b"2", b"3")
-    assert claim(b) == []
-    assert evidence(net) == [("b", "received messages")]
-
-
-@pytest.mark.parametrize(
-    ("was_copied", "tokenless", "answers"),
-    [(True, "", []), (True, "a", []), (False, "", [Refused]), (False, "a", [Reset])],
-)
-def test_an_unknown_first_session_counts_only_in_a_copied_store(make_net, was_copied, tokenless, answers):
-    """Otherwise the state may be that of another group. Its token then covers entries that do not exist here."""
-    net = make_net(1, tokenless=tokenless)
-    a = net.enrol("a")
-    copy = copy_state(net.disks[1])
-    a.arrive(1)
-    roll_back(net, copy, is_copied=was_copied)
-    assert [type(answer) for answer in claim(a)] == answers
-    assert evidence(net) == ([("a", "had a session")] if was_copied else [])
-
-
-def test_claims_without_a_proof_stop_no_store_that_stayed_in_place(lone):
-    net, a, b = lone
-    copy = copy_state(net.disks[1])
-    a.arrive(1)
-    b.arrive(1)
-    roll_back(net, copy, is_copied=False)
-    for host in (a, b, a, b):
-        (answer,) = claim(host)
-        assert (answer.code, evidence(net)) == ("bad-claim", [])
-
-
-def test_a_claim_that_nothing_confirms_ends_in_a_reset(lone):
-    net, a, _ = lone
-    copy = copy_state(net.disks[1])
-    a.arrive(1)
-    roll_back(net, copy, is_copied=False)
-    claim(a)
-    net.run(CLAIM_TIMEOUT)
-    (answer,) = claim(a)
-    assert isinstance(answer, Reset) and evidence(net) == []
-
-
-def test_a_restart_is_no_evidence(lone):
-    net, a, b = lone
-    a.send(b"m", to="b")
-    b.ack()
+@pytest.mark.parametrize(("beyond", "found"), [(0, []), (1, [("a", "proof of log entries")])])
+def test_a_proof_of_0_6_0_is_judged_against_the_end_of_the_log_at_the_upgrade(net, beyond, found):
+    a = net.hosts["a"]
+    net.disks[1].runs.clear()
+    end = net.disks[1].last_position
+    net.hosts["c"].proof = proof_of_0_6_0(net.hosts["c"], end)
     net.restart(1)
-    net.tick(1, lambda core: core.store_was_copied())
+    refill(net)
+    net.restart(1)
+    a.hello(1, proof=proof_of_0_6_0(a, end + beyond))
+    assert evidence(net) == found
+
+
+def test_restarts_and_pauses_are_no_evidence(net):
+    a, b, _ = net.hosts.values()
+    a.write(b"m", to="b")
+    for _ in range(3):
+        net.restart(1)
+        refill(net)
+        net.cores[1].begin_run(next(net.run_ids))
+        b.arrive(1)
     a.arrive(1)
-    b.arrive(1)
     assert evidence(net) == []
 
 
-def test_a_host_that_has_been_served_cannot_stop_the_station(lone):
-    net, a, _ = lone
-    net.restart(1)
-    a.arrive(1)
-    (answer,) = a.hello(1, cursor=1 << 40)
-    assert isinstance(answer, Refused)
-    a.epoch = 99
-    a.hello(1, last_epoch=99)
+def test_an_old_copy_that_has_written_nothing_proves_nothing_against_the_newer_one(net):
+    a, b, _ = net.hosts.values()
+    copy = copy_state(net.disks[1])
+    a.write(b"m", to="c")
+    newer = net.disks[1]
+    net.disks[1] = copy
+    net.crash(1)
+    net.start(1, linked=False)
+    (welcome,) = (frame for frame in b.hello(1) if isinstance(frame, Welcome))
+    roll_back(net, newer)
+    b.hello(1, proof=welcome.proof)
+    assert welcome.proof and evidence(net) == []
+
+
+def test_no_claim_and_no_altered_proof_stops_the_station(net):
+    a, b, _ = net.hosts.values()
+    copy = copy_state(net.disks[1])
+    a.write(b"lost", to="b")
+    proof = a.proof
+    roll_back(net, copy)
+    altered = [proof[:i] + bytes([proof[i] ^ 1]) + proof[i + 1 :] for i in range(len(proof))]
+    for false in (b"", proof[:6] + proof[-10:], proof + b"\0", bytes(64), *altered):
+        a.hello(1, proof=false)
+    b.hello(1, proof=proof)
+    b.hello(1, cursor=1 << 40, first_unacked=99)
     assert evidence(net) == []
+
+
+@pytest.mark.rules("binding_unproven")
+def test_the_proof_of_an_earlier_device_is_no_evidence(net):
+    a = net.hosts["a"]
+    a.write(b"m", to="b")
+    proof = a.proof
+    newer = net.hosts["a"] = type(a)(net, "a", a.number, a.incarnation + 1)
+    newer.arrive(1)
+    newer.ack()
+    newer.hello(1, proof=proof)
+    assert evidence(net) == []
+
+
+@pytest.mark.rules("doubt_untold")
+def test_a_lone_station_in_doubt_tells_each_earlier_host_once(net):
+    def has_gap(host):
+        (welcome,) = (frame for frame in host.hello(1) if isinstance(frame, Welcome))
+        host.ack()
+        return welcome.gap
+
+    a, b, _ = net.hosts.values()
+    net.crash(1)
+    net.start(1, linked=False)
+    net.tick(1, StationCore.doubt_store, StationCore.set_linked)
+    later = net.enrol("later")
+    assert [has_gap(host) for host in (a, a, later)] == [True, False, False]
+    net.restart(1)
+    assert [has_gap(host) for host in (a, b, b)] == [False, True, False]
 
 
 def test_a_later_restore_skips_more_numbers_whatever_the_clock_shows():

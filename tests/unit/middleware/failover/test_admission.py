@@ -186,4 +186,4 @@ def test_a_host_whose_leave_awaits_its_second_copy_is_no_evidence_of_a_rollback(
     a.reach = {1}
     a.misses = (Refused,)
     a.boot(1)
-    assert a.hellos == [1, 2, 1, 1] and "unproven-claim" not in events(net)
+    assert a.hellos == [1, 2, 1, 1] and not {"store-went-back", "host-state-went-back"} & set(events(net))

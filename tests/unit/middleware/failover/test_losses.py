@@ -20,7 +20,7 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     Welcome,
 )
-from roamcast.middleware.model.settings import AUTO_COPIES, SECOND
+from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.engine.disk import copy_state
 from roamcast.middleware.state.restatement import Restatement
 from tests.unit.middleware.failover.device import Device
@@ -212,18 +212,6 @@ def test_a_proof_stops_a_lone_station_that_was_rolled_back_in_place():
     net.disks[1] = copy
     net.restart(1)
     net.wait_for(lambda: "store-went-back" in events(net))
-
-
-@pytest.mark.parametrize(("copies", "event"), [(1, "store-went-back"), (AUTO_COPIES, "unproven-claim")])
-def test_a_claim_against_a_copied_store_counts_unless_a_peer_has_a_second_copy(copies, event):
-    net = Group(1, 2, 3, copies=copies)
-    (ada,) = net.attach(ada=1)
-    ada.suspend()
-    net.restart(1)
-    net.tick(1, lambda core: core.store_was_copied())
-    net.run(5 * SECOND)
-    net.up(net.connect(ada, 1), Hello(PROTOCOL_VERSION, "ada", ada.disk.incarnation, False, 9, 1, 8, 0, 1, 240))
-    assert event in events(net)
 
 
 def test_the_log_explains_a_gap_while_the_removal_waits_for_another_station():

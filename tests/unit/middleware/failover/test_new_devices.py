@@ -225,13 +225,13 @@ def test_a_session_is_remembered_while_its_binding_may_be_on_its_way(net):
     net.wait_for(lambda: phone.station == 3, 2 * PROMISED)
     phone.suspend()
     net.run(COLLECTED)
+    assert net.records(3, phone)
     net.lose = nothing
     net.restart(3)
     net.wait_for(lambda: net.cores[3].station.hosts[phone.number].incarnation)
     phone.misses = ()
     phone.move(3)
     net.wait_for(lambda: phone.station == 3)
-    assert "unproven-claim" not in net.rejected()
 
 
 def test_a_session_is_remembered_while_its_join_waits_for_a_second_copy(make_net):

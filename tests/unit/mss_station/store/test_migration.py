@@ -66,7 +66,7 @@ def schema(directory: Path) -> dict[str, Any]:
     return {name: query(directory, f"PRAGMA {kind}_info({name})") for kind, name in objects}
 
 
-def test_format_9_changes_only_its_number_and_keeps_its_checks(tmp_path: Path) -> None:
+def test_format_9_gets_only_the_table_of_runs_and_keeps_its_checks(tmp_path: Path) -> None:
     old = V0_6.unpack("group", tmp_path) / "north"
     verify_store(old)
     flipped = copy_store(old, tmp_path / "flipped")
@@ -76,7 +76,7 @@ def test_format_9_changes_only_its_number_and_keeps_its_checks(tmp_path: Path) -
     verify_store(old)
     version, after = dump(old)
     assert version == 10 and not needs_migration(old)
-    assert [line.split()[2] for line in set(after) - set(before)] == ['"self"']
+    assert sorted(line.split()[2] for line in set(after) - set(before)) == ['"row_count"', '"self"', "run"]
     query(flipped, "PRAGMA user_version = 11")
     with pytest.raises(StoreDamaged, match="the number of its format is corrupt"):
         verify_store(flipped)

@@ -31,6 +31,7 @@ from roamcast.middleware.model.config_records import (
 from roamcast.middleware.model.host_state import Change, EndedSub, HostState, Stage, Sub
 from roamcast.middleware.model.invitations import DropInvitation, Invitation, JoiningIdentity, PutInvitation
 from roamcast.middleware.model.rows import CONTROL_KINDS, HostId, Kind, MessageId, Row, SpoolItem, Vector
+from roamcast.middleware.model.timeline import RUN_IDS, Run
 from roamcast.middleware.model.view import Ending, View
 from roamcast.middleware.model.writes import (
     DropDuplicates,
@@ -369,7 +370,8 @@ class Workload:
         return self.rng.choice((PutUnexplained(key), DropUnexplained(key), PutTopicDrafts(drafts)))
 
     def put_start(self) -> Write:
-        return PutStart(self.image.starts + 1)
+        starts = self.image.starts + len(self.image.runs)
+        return PutStart(self.image.starts + 1) if starts % 2 else Run(starts % SLOTS, RUN_IDS[~starts], starts, 7)
 
     def put_clock(self) -> Write:
         value = self.rng.randrange(1 << 40)
