@@ -17,6 +17,7 @@ from roamcast.analytics.model.ids import N_MAX
 from roamcast.analytics.model.tables import Flags
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
+from roamcast.middleware.model.timeline import RUN_IDS
 
 SLOT_MAX = 1_023
 """The highest slot. A test checks that it agrees with transport/limits.py."""
@@ -88,6 +89,7 @@ BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_epoch[1], so
 
 BY_EVENT = {
     ("ack", "count"): (0, (1 << 31) - 1),
+    ("lossy", "slot"): (0, RUN_IDS[-1]),
     ("posted", "addressee"): _slot,
     ("posted", "number"): _n,
     ("arrived", "number"): _n,

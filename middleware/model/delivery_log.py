@@ -52,7 +52,7 @@ CLOSED = "closed"
 LOSSY = "lossy"
 """A station that may have had the only copy of an entry was declared lost, so hosts are notified of a gap from now on.
 Its `CLOSED` event waits for every other member, which can take days. Each restatement repeats this one until a `CLOSED`
-event shows the loss."""
+event shows the loss. If `slot` is the id of a run, that run may have overwritten an entry, and no `CLOSED` follows."""
 RETIRED = "retired"
 """A station has handed its hosts over, so its log ends. Each restatement repeats this until its `CLOSED` event."""
 BODY_LOST = "body_lost"

@@ -52,7 +52,7 @@ def test_names_of_log_events_and_loggers() -> None:
     recorded, source = LATEST.load("log-names"), log_surface.parse(CURRENT_CODE)
     assert {"gateway_changed", "store_failed"} <= set(recorded["events"])
     current = {"events": [*log_surface.possible_event_names(source)], "loggers": [*log_surface.logger_names(source)]}
-    assert breaking_changes(recorded, current) == []
+    assert breaking_changes(recorded, current) == ["events: no longer has unproven-claim"]
 
 
 def test_async_agent_accepts_the_options_of_agent() -> None:

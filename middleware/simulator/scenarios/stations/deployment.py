@@ -6,6 +6,7 @@ from collections.abc import Callable
 from random import Random
 
 from roamcast.middleware.fifo_broadcast.layout import FLAT, Layout
+from roamcast.middleware.membership.restore import restore_writes
 from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.settings import MS
 from roamcast.middleware.model.view import View
@@ -23,6 +24,7 @@ from roamcast.middleware.simulator.nodes.clustered_station import ClusterStation
 from roamcast.middleware.simulator.nodes.group import Group
 from roamcast.middleware.simulator.nodes.host import HostNode, listing
 from roamcast.middleware.simulator.nodes.mixed_live import LiveHost
+from roamcast.middleware.simulator.nodes.station import WALL_ZERO
 from roamcast.middleware.simulator.nodes.station_faults import StationFaults
 from roamcast.middleware.simulator.nodes.stored_forms import StoredForms
 from roamcast.middleware.simulator.scenarios.stations.layouts import draw_layout
@@ -116,6 +118,16 @@ class Deployment:
         node.start()
         self.publish()
         return node
+
+    def restore_station(self, old: ClusterStationNode) -> None:
+        """Start a lone station in the next slot, which continues from the disk of `old`."""
+        state = old.disk.load()
+        state.apply(tuple(restore_writes(state, old.slot + 1, WALL_ZERO + self.world.now)))
+        node = self._make_station(old.slot + 1, (), state)
+        node.known = old.known
+        self.permissions.initialise(node)
+        node.start()
+        self.publish()
 
     def station_faults(self) -> StationFaults:
         """Return the fault parameters of a station for the current phase."""
