@@ -71,7 +71,7 @@ class NotReplicated(Error):
 
 
 class OutcomeUnknown(Error):
-    """The station did not answer a request. It may have carried the request out, or may still do so."""
+    """The station did not answer a request, or too few peers confirmed an enrolment. It may still take effect."""
 
 
 class StationRetired(Error):

@@ -213,14 +213,14 @@ class BatchEnrolment:
 
 
 def _request_with_retries(station: AdminSession, request: Json) -> Json:
-    """Send a request, and repeat it for `RETRY_FOR_S` while the station applies backpressure."""
+    """Send a request, and repeat it for `RETRY_FOR_S` while a running station takes no hosts."""
     end = time.monotonic() + RETRY_FOR_S
     while True:
         try:
             return station.request(request)
         except NotNow as error:
-            if time.monotonic() > end:
-                raise NotNow(f"{error}; run the same command again later") from None
+            if station.is_stopped or time.monotonic() > end:
+                raise NotNow(f"{error}. To continue this list, repeat the command at this station") from None
         time.sleep(RETRY_S)
 
 

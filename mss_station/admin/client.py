@@ -86,6 +86,11 @@ class AdminSession:
         """After a request, whether the station has never run since it joined."""
         return self._stopped is not None and self._stopped.has_only_joined
 
+    @property
+    def is_stopped(self) -> bool:
+        """After a request, whether the station is stopped. It cannot start while the session lasts."""
+        return self._stopped is not None
+
     def request(self, request: Json, offline: Callable[[], Json] | None = None) -> Json:
         """Make one change and return the answer. If that is a refusal, raise it; nothing has changed then.
 

@@ -186,6 +186,9 @@ class Hosts:
         up, and the agent keeps trying; `Admin.sync` waits for all stations. At a running station, the cost does not
         depend on the size of the fleet. At a stopped one, each call loads the store, so prefer `enrol_many` there.
 
+        A new name needs a majority of the stations, or half of them including the lowest slot, so a stopped station
+        enrols it only if it has no peers. A known name and key can be repeated at any station.
+
         Args:
             name: Up to 64 letters, digits, `.`, `_` or `-`.
             out: A file for the credential, which is written before the host is enrolled. An existing file is never
@@ -196,6 +199,8 @@ class Hosts:
 
         Raises:
             NameTaken: A host of this name is enrolled with another key, or was revoked (`HostRevoked`).
+            NotNow: Too few stations answer. The message names the missing ones.
+            OutcomeUnknown: The host may be enrolled. Repeat the call.
             UsageError: The name or the key is invalid, or the key is taken.
             KeyFileError: `out` cannot be written, or holds something else.
         """
@@ -259,6 +264,7 @@ class Hosts:
 
         Raises:
             InvalidHosts: Some hosts cannot be enrolled. Nothing has changed.
+            NotNow: Too few stations answer, as for `enrol`.
             KeyFileError: The folder cannot be written.
         """
         rows = read_host_list(hosts) if isinstance(hosts, str | os.PathLike) else hosts

@@ -161,7 +161,8 @@ def _add_enrolment_commands(group: Commands) -> None:
         enrol,
         "Add a host to the group and write its credential file.",
         "A name starts with a letter or digit, and is case-sensitive. If the command is interrupted or gets no answer, "
-        "run it again with the same arguments.\n\n"
+        "run it again with the same arguments. A new name needs a majority of the stations to be running and linked, "
+        "or half of them including the lowest slot.\n\n"
         f"Without --groups, the host joins the host group {TRUSTED}, which has all rights and no quotas. That needs "
         "settings/auto-trust, which is on in a new group unless it has the profile open-signup.",
         example="/var/lib/s1 ann --out ann.toml",

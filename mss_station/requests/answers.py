@@ -6,7 +6,15 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.errors import HostRevoked, NameTaken, NotFound, NotNow, StationStarting, UsageError
+from roamcast.mss_station.errors import (
+    HostRevoked,
+    NameTaken,
+    NotFound,
+    NotNow,
+    OutcomeUnknown,
+    StationStarting,
+    UsageError,
+)
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.transport.errors import KeyFileError
 
@@ -16,6 +24,7 @@ _REFUSALS: Final[dict[str, type[Error]]] = {
     "taken": NameTaken,
     "starting": StationStarting,
     "not_now": NotNow,
+    "outcome_unknown": OutcomeUnknown,
     "wrong_use": UsageError,
 }
 """The errors by their flag in an answer. Each precedes its base class."""

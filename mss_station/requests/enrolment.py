@@ -7,7 +7,6 @@ from dataclasses import asdict
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.config.host_updates import already_enrolled
 from roamcast.mss_station.config.profiles import AUTO_TRUST, TRUSTED
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
@@ -35,12 +34,13 @@ class Enroller:
         self._highest = slot << 32
         self.commands: dict[str, Callable[[Json], Json]] = {
             "hosts check": self._check,
-            "hosts enrol": self._enrol_one,
             "hosts enrol-many": self._enrol_many,
         }
 
     def _check(self, request: Json) -> Json:
         """Return, by name, why hosts cannot be enrolled. Nothing changes."""
+        if self._are_enrolled(request["hosts"]):
+            return {"problems": {}}
         number = self._next_number(self._core())
         problems = {}
         for row in request["hosts"]:
@@ -49,11 +49,6 @@ class Enroller:
             except SchemaError as error:
                 problems[row["name"]] = str(error)
         return {"problems": problems}
-
-    def _enrol_one(self, request: Json) -> Json:
-        if self._registry.named(name := str(request["name"])) is not None:
-            raise already_enrolled(name)
-        return self._enrol([request])[0]
 
     def _enrol_many(self, request: Json) -> Json:
         """Enrol hosts. The answer names the groups that this creates, each with those that differ only in case."""
@@ -73,9 +68,11 @@ class Enroller:
         A host that is already enrolled with the same key stays as it is. It got its groups in the commit that enrolled
         it, so adding them again could only undo a later `host-groups drop`.
         """
-        core = self._core()
-        _check_serving(core)
-        number = self._next_number(core)
+        core, number = None, 0
+        if not self._are_enrolled(rows):  # a repetition works even where no host can be added
+            core = self._core()
+            _check_serving(core)
+            number = self._next_number(core)
         checked = []
         members: dict[str, list[str]] = {}
         for row in rows:
@@ -91,12 +88,15 @@ class Enroller:
         for group, names in members.items():
             self._updates.groups.add(group, names)
         for record, is_new in checked:
-            if is_new:
+            if is_new and core is not None:
                 self._updates.hosts.publish(record)
                 core.enrol(record.number, record.name)
                 self._highest = record.number
         similar = self._registry.similar_hosts
         return [{"host": asdict(record), "new": is_new, "similar": similar(record.name)} for record, is_new in checked]
+
+    def _are_enrolled(self, rows: Sequence[Json]) -> bool:
+        return all(self._updates.hosts.enrolled(str(row["name"]), str(row["key"])) for row in rows)
 
     def _record(self, row: Json, number: int) -> tuple[HostRecord, bool]:
         """Return the host's record, and whether it is new and so has `number`. Raises SchemaError."""

@@ -4,6 +4,9 @@ The station makes an inquiry (`lan_update.inquiries`). It asks its peers for the
 not enrol a host that exists or is being enrolled. It asks again afterwards, because a peer that was left out may have
 written at the same time. So all stations that answer each other report the same record.
 
+A new name needs a `quorum` in both steps: the first lets the station write, and the second lets it report success. The
+next quorum then includes a station that has the record. A known name and key need none.
+
 In a group of three or more, a station does not wait for its slowest peer, unless that one is enrolling the same name. A
 peer that goes silent is left out after `down-after`, one that runs but acknowledges nothing after 16 s, and one that is
 enrolling the same name when its link ends.
@@ -11,7 +14,7 @@ enrolling the same name when its link ends.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 
@@ -19,7 +22,8 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.errors import NameTaken, SchemaError, StationStarting
+from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, StationStarting
+from roamcast.mss_station.requests.quorum import RULE, missing_stations
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.peer_checks import ANSWER_WITHIN, GRACE, NewKeys, PeerChecks
@@ -46,6 +50,7 @@ class EnrolmentRaces:
     """The handler of the request `hosts enrol-many`.
 
     Args:
+        slot: This station's slot.
         check: Raises Error if the station takes no hosts now, or if it is given peers that have not answered.
         enrol: Carries out a request in the open tick, and returns its answer.
         attempt: Runs a step, and answers the client if it raises an error.
@@ -53,6 +58,7 @@ class EnrolmentRaces:
 
     def __init__(
         self,
+        slot: int,
         registry: ConfigRegistry,
         engine: Engine,
         checks: PeerChecks,
@@ -60,24 +66,36 @@ class EnrolmentRaces:
         enrol: Callable[[Json], Json],
         attempt: Callable[[Client, Step], None],
     ) -> None:
+        self._slot = slot
         self._registry = registry
         self._engine = engine
         self._checks = checks
         self._check = check
         self._enrol = enrol
         self._attempt = attempt
+        self._unconfirmed: dict[str, int] = {}
+        """The names that no quorum is known to have since this station enrolled them, each with its write's number."""
 
     def handle(self, client: Client, request: Json) -> None:
         """Enrol the request's hosts, and answer with the records that have won."""
-        self._check(())
+        if not self._is_repeated(request):
+            self._check(())
         names = [str(row["name"]) for row in request["hosts"]]
-        inquiry = NewKeys(self._engine.replicator, map(schema.host_key, filter(NAME.fullmatch, names)))
+        inquiry = NewKeys(self._engine.replicator, map(schema.host_key, filter(NAME.fullmatch, names)), self._missing)
         enrolment = _Enrolment(client, request, inquiry, self._engine.clock.now())
 
         def write(unanswered: list[str]) -> None:
             self._run(enrolment, partial(self._write, enrolment, unanswered))
 
         self._checks.after(inquiry, write, grace=GRACE)
+
+    def _is_repeated(self, request: Json) -> bool:
+        records = ((self._registry.named(str(row["name"])), row["key"]) for row in request["hosts"])
+        return all(record is not None and record.key == key for record, key in records)
+
+    def _missing(self, heard: Collection[str]) -> list[str]:
+        peers = {peer.slot: peer.id for peer in self._registry.stations()}
+        return missing_stations(self._slot, peers, self._engine.core.view, heard)
 
     def _run(self, enrolment: _Enrolment, step: Step) -> None:
         """Run a step. If it answers the client, end the inquiry, for which the rivals wait."""
@@ -94,36 +112,71 @@ class EnrolmentRaces:
         engine = self._engine
         if engine.loop.is_stopping:
             raise StationStarting("no host can be enrolled now: the station is stopping")
-        self._check(unanswered)
-        if engine.clock.now() > enrolment.began_at + ANSWER_WITHIN:  # a rival may have stopped waiting for this station
-            raise StationStarting("no host can be enrolled now: this station is too slow; use another station")
+        if not self._is_repeated(enrolment.request):
+            self._check_may_write(enrolment, unanswered)
         # The unconfirmed record of a rival that has crashed must lose, even if its inquiry began after this one.
         with engine.replicator.dated(engine.clock.now() if enrolment.inquiry.has_lost_rival else enrolment.began_at):
             answer = self._enrol(enrolment.request)
+        new = [host["host"]["name"] for host in answer["hosts"] if host["new"]]
+        self._unconfirmed |= dict.fromkeys(new, engine.replicator.confirmations.writes)
         engine.after_commit(enrolment.note_commit)
         self._compare(enrolment, answer)
 
+    def _check_may_write(self, enrolment: _Enrolment, unanswered: list[str]) -> None:
+        self._check(unanswered)
+        if self._engine.clock.now() > enrolment.began_at + ANSWER_WITHIN:  # a rival may have stopped waiting for it
+            raise StationStarting("no host can be enrolled now: this station is too slow; use another station")
+        if missing := self._missing(enrolment.inquiry.heard()):
+            raise NotNow(
+                f"no host can be enrolled now: {RULE}; missing: {', '.join(missing)}; try again later, or at another "
+                "station"
+            )
+
+    def _check_confirmed(self, names: Sequence[str], heard: Collection[str]) -> None:
+        """Raise OutcomeUnknown unless a quorum has the records that this station has written for `names`.
+
+        Suppose that s2 hears from s1 that a name is free, and is cut off just after its write. s1 may then give out the
+        name too, so s2 must report success neither now nor for a repetition.
+        """
+        replicator = self._engine.replicator
+        if writes := [self._unconfirmed[name] for name in names if name in self._unconfirmed]:
+            has = partial(replicator.confirmations.has, upto=max(writes), entries=replicator.entries.values())
+            holders = [id for id in replicator.catch_up.peers if id in heard or has(id, inherited=False)]
+            if missing := self._missing(holders):
+                raise OutcomeUnknown(
+                    f"the enrolment is not confirmed, and may still be undone: {RULE}; missing: {', '.join(missing)}; "
+                    "try again with the same key, later or at another station"
+                )
+        for name in names:
+            self._unconfirmed.pop(name, None)
+
     def _compare(self, enrolment: _Enrolment, answer: Json) -> None:
-        """Exchange the answer's records with the peers. If those do not answer in time, the enrolment stays."""
+        """Exchange the answer's records with the peers, and answer the client."""
         engine = self._engine
 
-        def conclude() -> None:
+        def conclude(heard: Collection[str]) -> None:
             if enrolment.is_rolled_back:
+                for host in answer["hosts"]:
+                    if host["new"]:
+                        self._unconfirmed.pop(host["host"]["name"], None)
                 raise Error(f"the change could not be stored: {engine.committer.reason or 'try again'}")
             hosts = [self._winner(host) for host in answer["hosts"]]
             if hosts == answer["hosts"] or engine.loop.is_stopping:
+                self._check_confirmed([host["host"]["name"] for host in hosts], heard)
                 enrolment.client.answer({"ok": True, **answer, "hosts": hosts})
             else:  # a third station may still have the losing record, and would store messages for its number
                 self._compare(enrolment, answer | {"hosts": hosts})
 
-        def after_tick(committed: bool) -> None:
+        def after_tick(heard: Collection[str], committed: bool) -> None:
             if committed or enrolment.is_rolled_back:
-                self._run(enrolment, conclude)
+                self._run(enrolment, partial(conclude, heard))
             else:  # the registry is about to be rolled back
                 self._compare(enrolment, answer)
 
         enrolment.inquiry.written()
-        self._checks.after(enrolment.inquiry, lambda unanswered: engine.after_commit(after_tick))
+        self._checks.after(
+            enrolment.inquiry, lambda unanswered: engine.after_commit(partial(after_tick, enrolment.inquiry.heard()))
+        )
 
     def _winner(self, host: Json) -> Json:
         """Return a host's part of the answer with its present record. Raises SchemaError if its key is not valid."""

@@ -85,7 +85,7 @@ class CommandHandlers:
         self._replication = Replication(slot, registry, engine)
         self._started_at = engine.clock.now()
         enrol = partial(self._marked, changes.pop("hosts enrol-many"))
-        races = EnrolmentRaces(registry, engine, checks, self._core_for_enrolment, enrol, self._attempt)
+        races = EnrolmentRaces(slot, registry, engine, checks, self._core_for_enrolment, enrol, self._attempt)
         self._absent = AbsentHosts(slot, registry, engine)
         changes["hosts erase-absent"] = partial(self._erase_absent, updates)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
@@ -205,6 +205,8 @@ class CommandHandlers:
         core = self._engine.core
         reason = core.backpressure_reason() or self._engine.committer.reason
         if reason is not None:
+            if not self._engine.is_linked:
+                reason += f"; missing: {', '.join(peer.id for peer in self._registry.stations())}; try again later"
             is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
             raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
         self._catching_up.check_caught_up(unanswered)

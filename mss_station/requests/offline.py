@@ -77,7 +77,7 @@ class StoppedStation:
         return bool(registry.stations()) and registry.settings().copies != 1
 
     def _put(self, key: str, value: bytes | None) -> Version:
-        """Write an entry. An enrolment has low priority, because another station may have made one meanwhile."""
+        """Write an entry. A new one may have low priority, because another station may have made it meanwhile."""
         allowed = FIRST_WRITES if self._opened.has_only_joined else BLIND_WRITES
         if self._node.catch_up.completeness.is_new and self._node.peers() and not key.startswith(allowed):
             raise NotNow(
@@ -87,8 +87,16 @@ class StoppedStation:
         return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
 
     def _started_core(self) -> StationCore:
+        """Return the core for an enrolment. Raises NotNow if a peer may have given out the same names."""
+        opened = self._opened
+        # A station that has peers without having run or joined is a founder of a `LocalGroup` that is being set up.
+        if (peers := opened.registry.stations()) and (opened.image.starts or opened.has_only_joined):
+            raise NotNow(
+                f"no host can be enrolled now: this station is stopped, so it cannot ask "
+                f"{', '.join(peer.id for peer in peers)} whether a name is free; start it and try again, or use a "
+                "running station"
+            )
         if self._core is None:
-            opened = self._opened
             core = self._core = make_core(opened.registry, self._config.info.slot, opened.image)
             core.begin(self._clock.now(), self._clock.wall())
             prime_core(opened.registry, core)

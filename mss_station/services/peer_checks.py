@@ -71,10 +71,20 @@ class Marks:
 
 
 class NewKeys:
-    """The `Question` of an inquiry (`lan_update.inquiries`). Its owner must call `end`."""
+    """The `Question` of an inquiry (`lan_update.inquiries`). Its owner must call `end`.
 
-    def __init__(self, replicator: ConfigReplicator, keys: Iterable[str]) -> None:
+    Args:
+        missing: Given the peers that are `heard`, returns further ones to wait for as long as they respond.
+    """
+
+    def __init__(
+        self,
+        replicator: ConfigReplicator,
+        keys: Iterable[str],
+        missing: Callable[[Collection[str]], Collection[str]] = lambda heard: (),
+    ) -> None:
         self._replicator = replicator
+        self._missing = missing
         self._inquiry = Inquiry(tuple(keys))
         self._asked_of: Inquiries | None = None
         self._is_written = self._is_due = False
@@ -111,9 +121,18 @@ class NewKeys:
         """Return the peers that have answered the current step."""
         return self._replicator.inquiries.answered(self._inquiry)
 
+    def heard(self) -> list[str]:
+        """Return the peers whose answers to the current step count: they know this node, and are not stale."""
+        peers = self._replicator.catch_up.peers
+        answered = self.answered() if self.is_asked() else ()
+        return [id for id in answered if peers[id].has_reported and not peers[id].declines]
+
     def awaited(self) -> list[str]:
         """Return the peers for which the current step waits."""
-        return self._replicator.inquiries.awaited(self._inquiry)
+        if awaited := self._replicator.inquiries.awaited(self._inquiry):
+            return awaited
+        pending = set(self._replicator.catch_up.expected()).difference(self.answered())
+        return [id for id in self._missing(self.heard()) if id in pending]
 
 
 @dataclass(slots=True, eq=False)

@@ -240,6 +240,7 @@ class LocalGroup:
 
         Raises:
             UsageError: A name is invalid or taken.
+            NotNow: The group has started, and too few of its stations are running and linked.
         """
         self._check_open()
         places = self._preferred() if station is None else [self.station(station)]

@@ -52,7 +52,7 @@ def test_a_partition_with_writes_in_both_halves_ends_in_one_configuration(make_b
     for _ in range(3):
         for station in ("s1", "s2", "s3"):
             write(bench, station)
-    station_command("hosts", "enrol", bench.station("s1").directory, "x", "--out", bench.home / "x.toml")
+    station_command("hosts", "enrol", bench.station("s2").directory, "x", "--out", bench.home / "x.toml")
     station_command("hosts", "enrol", bench.station("s3").directory, "y", "--out", bench.home / "y.toml")
     for proxy in proxies:
         proxy.heal()

@@ -11,19 +11,21 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from examples.support.cluster import Cluster
 from roamcast.mh_agent import Agent, Message, StateLost, generate_keys
-from roamcast.mss_station import NameTaken
+from roamcast.mss_station import NameTaken, NewHost, NotNow
 from roamcast.mss_station.store import read_expired
-from roamcast.mss_station.testing import LocalGroup
 from tests.support.apis import LOGIN, ApiProcess, write_tokens
+from tests.support.unconfirmed_enrolments import enrol_unconfirmed, launch
 from tests.support.waiting import TIMEOUT_S, until
 from tests.tiers import sample_size
 
 
 @pytest.fixture(scope="module")
-def group() -> Iterator[LocalGroup]:
-    """With one copy, a station that is cut off goes on enrolling hosts."""
-    with LocalGroup(3, hosts=["office"], settings={"copies": 1}) as group:
+def group(tmp_path_factory) -> Iterator[Cluster]:
+    """With one copy, a station that is cut off goes on storing messages."""
+    settings = {"copies": "1", "may-send-direct": "*"}
+    with Cluster(tmp_path_factory.mktemp("group"), 3, launch=launch, settings=settings) as group:
         yield group
 
 
@@ -109,31 +111,31 @@ def test_of_many_keys_at_one_station_all_but_one_are_taken(group):
     assert [type(error) for error in errors if error] == [NameTaken] * 5
 
 
-def test_a_station_that_is_cut_off_does_not_supersede_a_host(group, office):
-    name, keys = new_name(), generate_keys()
-    group.cut("s1", silent=True)
+def test_an_unconfirmed_enrolment_does_not_supersede_a_host(group, office):
+    name, keys, s1 = new_name(), generate_keys(), group.station("s1")
     try:
+        enrol_unconfirmed(group, s1, [NewHost(name, keys.public)])
+        loser, credential = s1.admin.hosts.get(name), s1.admin.hosts.credential(name)
         first = group.station("s2").admin.hosts.enrol(name, public_key=keys.public)
         assert office.send(name, "waits").wait(TIMEOUT_S) == "stored"
-        second = group.station("s1").admin.hosts.enrol(name, public_key=keys.public)
     finally:
         group.restore()
-    assert tomllib.loads(second.credential)["last"] == 1
+    assert tomllib.loads(credential)["last"] == 1
     assert {station.admin.hosts.get(name) for station in group.stations} == {first.host}
-    with open_phone(group, second.credential, keys) as phone:
+    with open_phone(group, credential, keys) as phone:
         assert next_text(phone) == "waits"
         converse(phone, office)
     for station in group.stations:
-        until(lambda s=station: second.host.number in read_expired(s.directory), "nothing to be kept for the loser")
+        until(lambda s=station: loser.number in read_expired(s.directory), "nothing to be kept for the loser")
         assert not station.status()["expired_hosts"]
 
 
-def test_an_enrolment_at_a_station_that_is_cut_off_does_not_empty_a_group_that_it_has_missed(group):
+def test_a_station_that_is_cut_off_does_not_empty_a_group_that_it_has_missed(group):
     name, s1, s2 = new_name(), group.station("s1"), group.station("s2")
     group.cut("s1", silent=True)
     try:
         s2.admin.groups.set("missed", ["office"])
-        s1.admin.hosts.enrol(name, groups=["missed"])
+        s1.admin.groups.add("missed", [name])
     finally:
         group.restore()
     assert {station.admin.groups.get("missed").hosts for station in group.stations} == {("office", name)}
@@ -148,7 +150,8 @@ def test_a_station_that_was_down_does_not_supersede_a_host(group, office):
         first = {name: group.admin.hosts.enrol(name, public_key=keys[name].public) for name in keys}
         for name in keys:
             assert office.send(name, "waits").wait(TIMEOUT_S) == "stored"
-        stale.admin.hosts.enrol(while_stopped)
+        with pytest.raises(NotNow):
+            stale.admin.hosts.enrol(while_stopped)
         stale.spawn()
         until(stale.status, "the station to answer")
         again = stale.admin.hosts.enrol(while_starting, public_key=keys[while_starting].public)
@@ -164,14 +167,14 @@ def test_devices_that_have_used_a_losing_enrolment_are_told_and_recover(group, o
     twice, taken, twice_keys, taken_keys = new_name(), new_name(), generate_keys(), generate_keys()
     alone, linked = group.station("s1").admin.hosts, group.station("s2").admin.hosts
     with ExitStack() as stack:
-        group.cut("s1")
         stack.callback(group.restore)
+        hosts = [NewHost(twice, twice_keys.public), NewHost(taken, taken_keys.public)]
+        enrol_unconfirmed(group, group.station("s1"), [*hosts, NewHost(asleep := new_name(), groups=["staff"])])
         same, other = (
-            stack.enter_context(open_phone(group, alone.enrol(name, public_key=keys.public).credential, keys))
+            stack.enter_context(open_phone(group, alone.credential(name), keys))
             for name, keys in ((twice, twice_keys), (taken, taken_keys))
         )
         converse(same, other)
-        alone.enrol(asleep := new_name(), groups=["staff"])
         assert same.send(asleep, "for the losing number").wait(TIMEOUT_S) == "stored"
         linked.enrol(twice, public_key=twice_keys.public)
         linked.enrol(taken)

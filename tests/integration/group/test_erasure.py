@@ -6,15 +6,17 @@ import random
 
 import pytest
 
+from examples.support.cluster import Cluster
 from examples.support.commands import station_command
 from roamcast.mh_agent import Agent, Message, Presence
-from roamcast.mss_station import HostRevoked
+from roamcast.mss_station import HostRevoked, NewHost
 from roamcast.mss_station.store.secure_deletion import REBUILD_BYTES_MAX
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.audited_logs import assert_audit_is_clean
 from tests.integration.outcomes import assert_refused, bodies, stored
 from tests.support.forking import run_forked
 from tests.support.remains import marked, marks_in
+from tests.support.unconfirmed_enrolments import enrol_unconfirmed, launch
 from tests.support.waiting import TIMEOUT_S, until
 
 SETTINGS = {"presence": "on", "presence-grace": "1s", "spool-grace": "100ms"}
@@ -79,7 +81,8 @@ def test_no_file_of_any_station_keeps_a_body_of_an_erased_host(tmp_path):
         for station in group.stations:
             retained, present = retained_at(group, station)
             assert retained == [marked("kept")] and "office" in present and "ada" not in present
-            assert {one.name: one.hosts for one in station.admin.groups.list()} == {"phones": ("sleeper",), "late": ()}
+            groups = {one.name: one.hosts for one in station.admin.groups.list()}
+            assert (groups["phones"], groups["late"]) == (("sleeper",), ()) and "ada" not in groups["trusted"]
         wait_for_marks(group, {"kept"})
 
         assert_audit_is_clean(group, tmp_path / "uploaded")
@@ -88,15 +91,17 @@ def test_no_file_of_any_station_keeps_a_body_of_an_erased_host(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.full("s1")
-@pytest.mark.parametrize("last", ["s1", "s2"])
-def test_an_erasure_wins_against_a_concurrent_enrolment(last, tmp_path):
-    with LocalGroup(2, topics=TOPICS, settings=SETTINGS) as group:
-        office = group.agent("office", "s2")
-        group.cut("s1", "s2")
-        for name in sorted(("s1", "s2"), key=last.__eq__):
-            group.station(name).admin.hosts.enrol("ada", out=tmp_path / f"{name}.toml", groups=[f"at-{name}"])
-        group.station("s1").admin.hosts.erase("ada")
-        with Agent(tmp_path / "s2.toml", acknowledge="manual") as ada:
+@pytest.mark.parametrize("eraser", ["s1", "s2"])
+def test_an_erasure_wins_against_a_concurrent_enrolment(eraser, tmp_path):
+    """The enrolment at s1 wins against the unconfirmed one at s2."""
+    with Cluster(tmp_path, 2, topics=TOPICS, settings=SETTINGS, launch=launch) as group:
+        (s1, s2), (other,) = group.stations, {"s1", "s2"} - {eraser}
+        office = group.agent("office", other)
+        enrol_unconfirmed(group, s2, [NewHost("ada", groups=["at-s2"])])
+        (tmp_path / "unconfirmed/ada.toml").rename(tmp_path / "s2.toml")
+        s1.admin.hosts.enrol("ada", out=tmp_path / "s1.toml", groups=["at-s1"])
+        group.station(eraser).admin.hosts.erase("ada")
+        with Agent(tmp_path / f"{other}.toml", acknowledge="manual") as ada:
             stored(*(ada.broadcast(marked("retained"), topic=topic, retain=True) for topic in ("news", "pos.ada")))
             stored(office.send("ada", marked("waiting")), office.broadcast(marked("kept"), topic="motd", retain=True))
             group.restore()
@@ -106,7 +111,7 @@ def test_an_erasure_wins_against_a_concurrent_enrolment(last, tmp_path):
             assert_refused(tmp_path / f"{station.id}.toml")
             retained, present = retained_at(group, station)
             assert retained == [marked("kept")] and "ada" not in present
-            assert not any(one.hosts for one in station.admin.groups.list())
+            assert not any("ada" in one.hosts for one in station.admin.groups.list())
             with pytest.raises(HostRevoked):
                 station.admin.hosts.enrol("ada")
         assert_audit_is_clean(group, tmp_path / "uploaded")

@@ -85,7 +85,8 @@ def test_a_forgotten_host_leaves_no_trace_no_rights_and_no_number_to_the_next_ow
         stored(ada.send("sleeper", "after the enrolment"))
         wait_replicated(group.stations)
         assert bodies(group.agent("sleeper")) == [b"before the revocation", b"after the enrolment"]
-        assert [(one.name, one.hosts) for one in s3.admin.groups.list()] == [("phones", ("sleeper",))]
+        groups = {one.name: one.hosts for one in s3.admin.groups.list()}
+        assert groups == {"backend": (), "phones": ("sleeper",), "trusted": ("office", "sleeper")}
         assert "recent" in names_at(s3) and s3.status()["configuration"]["faults"] == []
         assert_audit_is_clean(group, tmp_path / "uploaded")
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from examples.support.commands import station_command
+from roamcast.mss_station.config.profiles import STANDARD
 from tests.support.forking import run_forked
 from tests.support.harness import Bench, until
 
@@ -145,7 +146,8 @@ def test_an_old_copy_of_a_retired_station_is_rejected_and_exits(
     assert third.wait_end() == 3
     assert "the group has ended the membership of s3" in third.output()
     burst = json.loads(station_command("config", "list", bench.station("s1").directory, "settings/", "--json"))
-    assert [line["key"] for line in burst] == ["settings/spool-grace"]
+    founding = {f"settings/{name}" for name in (*STANDARD.settings, *STANDARD.for_new_groups)}
+    assert [line["key"] for line in burst if line["key"] not in founding] == ["settings/spool-grace"]
     for station in ("s1", "s2"):
         bench.station(station).stop()
     again = run_forked("mss-station", "run", third.directory)

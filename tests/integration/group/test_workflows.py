@@ -94,7 +94,7 @@ with Station("north") as station:
 
 def test_hosts_at_two_stations_use_topics_presence_and_live_messages(own_group):
     run(own_group, "mss-station topics add north weather --send ada; mss-station config set north settings/presence on")
-    run_until(own_group, "mss-station topics list south", "weather ada * ...", "presence is on...")
+    run_until(own_group, "mss-station topics list south", "weather ada @backend, @trusted ...", "presence is on...")
     with attach(own_group, "ada", "north") as ada, attach(own_group, "eve", "south") as eve:
         ada.broadcast(b"rain by six", topic="weather", retain=True)
         ada.send("eve", b"subscribe now")
@@ -120,7 +120,7 @@ def test_hosts_at_two_stations_use_topics_presence_and_live_messages(own_group):
         until(live_message_arrives, "a live message crosses the stations")
 
         run(own_group, "mss-station topics revoke south weather send ada")
-        run_until(own_group, "mss-station topics list north", "weather nobody * ...")
+        run_until(own_group, "mss-station topics list north", "weather nobody @backend, @trusted ...")
         receipt = ada.broadcast(b"snow", topic="weather")
         assert receipt.wait(timeout=60) == "refused"
         assert receipt.reason == "no right to send on 'weather' (topics/weather/send)"

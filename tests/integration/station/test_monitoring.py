@@ -239,7 +239,9 @@ def test_messages_flow_while_a_scrape_hangs(make_group: MakeGroup, monkeypatch: 
 
 def add_absent_hosts(running: Any, names: list[str]) -> None:
     for name in names:
-        assert ask(running.path, {"command": "hosts enrol", "name": name, "key": generate().public})["ok"]
+        assert ask(running.path, {"command": "hosts enrol-many", "hosts": [{"name": name, "key": generate().public}]})[
+            "ok"
+        ]
 
 
 def test_the_status_of_a_fleet(make_group: MakeGroup, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:

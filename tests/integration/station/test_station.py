@@ -212,7 +212,7 @@ NASTY = [
     b'{"command": "invite", "valid": Infinity}',
     b'{"command": "invite", "valid": 1e400}',
     b'{"command": "invite"}',
-    b'{"command": "hosts enrol", "name": "\\ud800", "key": "x"}',
+    b'{"command": "hosts enrol-many", "hosts": [{"name": "\\ud800", "key": "x"}]}',
     b'{"command": "config set", "key": "stations/s1", "text": "' + b"[" * 4_000 + b'"}',
     b'{"command": "stations retire", "id": null, "lost": true}',
     b"\xff\xfe",
@@ -271,7 +271,7 @@ def test_status_is_available_as_json_and_as_a_table(make_group: MakeGroup, capsy
 def test_unknown_requests_are_refused(make_group: MakeGroup) -> None:
     group = make_group(1)
     group.start("s1")
-    for request in ({"command": "dance"}, {}, {"command": "hosts enrol"}, {"command": "config set", "key": "x"}):
+    for request in ({"command": "dance"}, {}, {"command": "hosts enrol-many"}, {"command": "config set", "key": "x"}):
         assert ask(group.path("s1"), request)["ok"] is False
     assert ask(group.path("s1"), {"command": "status"})["ok"]
 
