@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.membership.restore import restore_writes
-from roamcast.mss_station.config import keys, schema
+from roamcast.mss_station.config import keys, schema, withdrawals
 from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -37,7 +37,15 @@ from roamcast.mss_station.setup.join import (
     own_token,
 )
 from roamcast.mss_station.setup.roll_call import routed
-from roamcast.mss_station.store import STORE_NAME, PutMailLost, StationIdentity, Store, StoreWrite, read_lan
+from roamcast.mss_station.store import (
+    STORE_NAME,
+    PutMailLost,
+    StationIdentity,
+    Store,
+    StoreWrite,
+    read_entries,
+    read_lan,
+)
 from roamcast.mss_station.store.copying import copy_store, reassign_store
 from roamcast.mss_station.system.files import StationInfo, read_station
 from roamcast.mss_station.system.markers import quoted, rollback_reason
@@ -114,6 +122,7 @@ def recover(
     """
     with repair.lock_for_repair(directory):
         keys.recover(directory)
+        _record_withdrawals(directory)
         if (finished := join_files.finish(directory)) is not None:
             if not read_configuration(directory)[2].stations():
                 return Recovered(finished.info, alone=True)
@@ -145,6 +154,13 @@ def recover(
         _check_no_slot(choices)
         peers = registry.stations() if choices.token is None else []
         return Recovered(_return_to_group(directory, peers, choices, wall, progress), alone=False)
+
+
+def _record_withdrawals(directory: Path) -> None:
+    """Add those of the stores that backups have replaced to the file, which an earlier release has not kept."""
+    for folder in sorted(directory.glob(f"{REPLACED}*")):
+        with suppress(StoreError):
+            withdrawals.catch_up(directory, read_entries(folder, withdrawals.PREFIXES))
 
 
 def _is_unused_copy(source: Path, old: StationInfo, choices: Recovery) -> bool:
@@ -288,7 +304,7 @@ def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: Stati
 
 
 def _writes(directory: Path, store: Store, old: StationInfo, new: StationInfo, wall: int) -> list[StoreWrite]:
-    """Return the writes that add the new station, declare all others lost, and report their station mail as lost."""
+    """Return the writes that add the new station, report all others and their mail as lost, and repeat withdrawals."""
     image = store.load()
     entries = image.lan.entries
     records = [
@@ -297,10 +313,12 @@ def _writes(directory: Path, store: Store, old: StationInfo, new: StationInfo, w
         if record.state not in schema.ENDED
     ]
     writes: list[StoreWrite] = [*restore_writes(image, new.slot, wall)]
+    values = withdrawals.missing(directory, entries)
     for record in (*records, wanted_record(directory, new, None)):
-        key = schema.station_key(record.id)
+        before = entries.get(key := schema.station_key(record.id))
+        values[key] = schema.station_value(record, None if before is None else before.value)
+    for key, value in values.items():
         before = entries.get(key)
-        value = schema.station_value(record, None if before is None else before.value)
         time = wall if before is None else max(wall, before.version.time + 1)
         writes += init.entry_writes((init.signed_entry(directory, new, key, value, time),), wall)
     unreported = store.load_mail_lost()

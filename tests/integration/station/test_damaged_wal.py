@@ -247,15 +247,3 @@ def test_a_lone_station_tells_its_hosts_and_stops_when_one_proves_the_loss(lone)
     station_command("recover", station.directory)
     station.start()
     assert isinstance(bob.receive(timeout=TIMEOUT_S), Discontinuity)
-
-
-@pytest.mark.long
-def test_a_lone_station_cannot_notice_that_a_revocation_was_undone(tmp_path):
-    with LocalGroup(directory=tmp_path) as group:
-        group.agent("ada").close()
-        group.admin.topics.add("damaged-topic")
-        group.admin.hosts.revoke("ada")
-        kill_and_damage(group.station("s1"), b"damaged-topic")
-        group.start()
-
-        assert group.agent("ada").status["state"] == "open"
