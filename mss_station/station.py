@@ -65,6 +65,7 @@ from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.peer_checks import PeerChecks
 from roamcast.mss_station.services.peer_list import PeerList
 from roamcast.mss_station.services.reconciler import Reconciler
+from roamcast.mss_station.services.reinstater import Reinstater
 from roamcast.mss_station.services.restatements import RestatementWriter
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.subscription_sources import SubscriptionSources
@@ -546,6 +547,7 @@ class Station:
         )
         PeerList(path=self._path, registry=registry, engine=engine)
         Eraser(registry=registry, engine=engine, store=state.store)
+        Reinstater(path=self._path, registry=registry, engine=engine, metrics=metrics)
         Forgetter(slot=own.slot, registry=registry, engine=engine, metrics=metrics)
 
         keys = KeyInstaller(local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record)

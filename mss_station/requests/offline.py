@@ -15,7 +15,7 @@ from roamcast.middleware.model.catch_up import CatchUpState
 from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.station.core import StationCore
-from roamcast.mss_station.config import schema
+from roamcast.mss_station.config import schema, withdrawals
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
@@ -44,6 +44,7 @@ class StoppedStation:
     """A stopped station that a command can change. Nothing is durable before `commit`."""
 
     def __init__(self, path: Path, config: StationConfig, opened: OpenedStore) -> None:
+        self._path = path
         self._config = config
         self._opened = opened
         self._clock = Clock()
@@ -127,6 +128,7 @@ class StoppedStation:
             self._writes += self._log.stage(effects, commits=True, name_of=self._core.host_name)
         self._flush_configuration()
         self._opened.store.commit(self._writes)
+        withdrawals.record_writes(self._path, self._writes)
 
 
 @contextmanager
