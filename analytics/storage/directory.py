@@ -23,6 +23,8 @@ from roamcast.transport.durable_files import try_lock
 LOCK = ".lock"
 OLD = ".old"
 NEW = ".new"
+FOLDER_MODE = 0o770
+"""Reports, tables and states show who wrote to whom, so their folders are closed to others whatever the umask."""
 
 
 class _Remote(NamedTuple):
@@ -58,7 +60,7 @@ class SharedDirectory:
         """See `SharedFolder`."""
         with self._lock:
             if not self.incoming.exists():  # created inside, it inherits the table's group and default ACL
-                (inside := self._path / self.incoming.name).mkdir()
+                (inside := self._path / self.incoming.name).mkdir(FOLDER_MODE)
                 os.rename(inside, self.incoming)
         return _Remote(self.incoming)
 
@@ -126,7 +128,7 @@ class DirectoryOutput:
         target = self.root / folder
         part = target.with_name(f".{target.name}.{run}{PART}")
         try:
-            part.mkdir(parents=True)
+            part.mkdir(FOLDER_MODE, parents=True)
             part = self._moved_up(part)
             yield SharedDirectory(part)
             for path, _, _ in os.walk(part, topdown=False):

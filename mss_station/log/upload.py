@@ -8,7 +8,9 @@ Segments that are already present are skipped, so an interrupted upload resumes.
 from __future__ import annotations
 
 import hashlib
+import os
 import secrets
+import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import fsspec
+from fsspec.implementations.local import LocalFileSystem
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.log.files import segment_path, segments
@@ -42,6 +45,10 @@ COPIED: Final = "copied"
 THERE: Final = "there"
 REPAIRED: Final = "repaired"
 NOT_CLOSED: Final = "not closed"
+
+FILE_MODE: Final = 0o640
+FOLDER_MODE: Final = 0o750
+"""The modes in a local directory. The logs show who wrote to whom, and the audit can read them through its group."""
 
 BUCKET_PROTOCOLS: Final = frozenset({"s3", "s3a", "gs", "gcs", "abfs", "abfss", "az"})
 """The object stores whose paths begin with a bucket or container. An upload never creates one."""
@@ -110,7 +117,9 @@ def _upload(
     try:
         system, root = fsspec.core.url_to_fs(destination)
         folder = f"{root.rstrip('/')}/{info.group}/{info.id}-{info.generation:016x}"
-        if not _has_buckets(system):  # there, folders need not exist, and makedirs would create a mistyped bucket
+        if isinstance(system, LocalFileSystem):
+            _make_folder(Path(folder))
+        elif not _has_buckets(system):  # there, folders need not exist, and makedirs would create a mistyped bucket
             system.makedirs(folder, exist_ok=True)
         sizes = _sizes(system, folder)
     except (OSError, ValueError, ImportError) as error:
@@ -134,6 +143,23 @@ def _upload(
     _put(system, keys.encode(), f"{folder}/{KEYS_NAME}")
     if conflicts:
         raise conflicts[0]
+
+
+def _make_folder(folder: Path) -> None:
+    """Create the station's folder and its missing parents, and close a folder that an older release has left open."""
+    for path in (*reversed(folder.parents), folder):
+        if not path.is_dir():
+            path.mkdir(FOLDER_MODE, exist_ok=True)
+            _set_mode(path, FOLDER_MODE | path.stat().st_mode & stat.S_ISGID)
+    if (mode := stat.S_IMODE(folder.stat().st_mode)) & stat.S_IRWXO:
+        _set_mode(folder, mode & ~stat.S_IRWXO)
+
+
+def _set_mode(path: Path, mode: int) -> None:
+    """Set a mode whatever the umask, unless the path is another user's or its file system has no modes."""
+    with suppress(OSError):
+        if stat.S_IMODE(path.stat().st_mode) != mode:  # a needless chmod could clear the set-group-ID bit
+            path.chmod(mode)
 
 
 def _has_buckets(system: Any) -> bool:
@@ -241,6 +267,9 @@ def _put_object(system: Any, data: bytes, target: str) -> None:
 
 
 def _write_and_read(system: Any, data: bytes, path: str) -> None:
+    if isinstance(system, LocalFileSystem):
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE))
+        _set_mode(Path(path), FILE_MODE)
     with system.open(path, "wb") as file:
         file.write(data)
     _check_written(system, data, path)

@@ -65,6 +65,15 @@ def test_the_files_of_tasks_inherit_the_group_of_their_table(tmp_path: Path) -> 
         assert Path(file.name).parent.stat().st_mode & stat.S_ISGID
 
 
+def test_other_users_cannot_read_a_table(tmp_path: Path) -> None:
+    mask = os.umask(0o022)
+    try:
+        write(tmp_path, b"who wrote to whom")
+    finally:
+        os.umask(mask)
+    assert stat.S_IMODE((tmp_path / PARTITION).stat().st_mode) == 0o750
+
+
 def test_the_warehouse_may_be_a_file_system_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     rename, mount = os.rename, tmp_path / "warehouse"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 from collections.abc import Callable
 from pathlib import Path
 
@@ -52,6 +53,27 @@ def without_last(data: bytes, count: int) -> bytes:
     """Remove the last data blocks of a file."""
     ends = [end for _, end, _ in scan(data)]
     return data[: ends[-1 - count]]
+
+
+# ---- other users ----
+
+
+@pytest.mark.parametrize("umask", [0o022, 0o077], ids=oct)
+def test_an_upload_is_readable_by_its_owner_and_group_only(rig: LogRig, tmp_path: Path, umask: int) -> None:
+    def modes() -> set[tuple[bool, int]]:
+        list(upload(rig.directory, CARD, str(tmp_path / "to"), "{}", lambda _: None))
+        return {(path.is_dir(), stat.S_IMODE(path.stat().st_mode)) for path in tmp_path.glob("to/**/*")}
+
+    blocks(rig, 1)
+    stop(rig)
+    before = os.umask(umask)
+    try:
+        assert modes() == {(True, 0o750), (False, 0o640)}
+        (segment,) = tmp_path.glob("to/**/*.rclog")
+        segment.parent.chmod(0o755)  # as an older release has left it
+        assert modes() == {(True, 0o750), (False, 0o640)}
+    finally:
+        os.umask(before)
 
 
 # ---- lost ends ----
