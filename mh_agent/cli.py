@@ -61,7 +61,7 @@ LISTEN_HELP = """Print one line per event until SIGINT or SIGTERM. Columns are s
 
 Refused and ended subscriptions, and lost messages, are reported on stderr.
 With --json, every event is one JSON object on stdout instead, which includes its headers.
-Subscriptions stay in force after the command ends."""
+Subscriptions belong to the host: they stay in force after the command ends, and earlier ones bring messages too."""
 
 
 class _Version(argparse.Action):
@@ -93,14 +93,14 @@ def parser() -> argparse.ArgumentParser:
     send = commands.add_parser(
         "send",
         help="send one message",
-        description="Send TEXT to every host, to one host, or on a topic, and wait for a station to store it.",
+        description="Send TEXT to one host, on a topic, or to every host, and wait for a station to store it.",
     )
     for command in (listen, send):
         command.add_argument("file", metavar="FILE", help="credential that `mss-station hosts enrol` wrote")
         command.add_argument(
             "--take-over",
             action="store_true",
-            help="replace a state that this host has elsewhere; without a terminal, a new state always does",
+            help="replace a state that this host has elsewhere, and so end the agent that uses it",
         )
         command.add_argument(
             "--ping-idle",
@@ -116,9 +116,10 @@ def parser() -> argparse.ArgumentParser:
     listen.add_argument("--journal", metavar="FOLDER", help="record received messages in FOLDER, for the audit")
     listen.add_argument("--json", action="store_true", help="print each event as JSON, with all its fields")
 
-    audience = send.add_mutually_exclusive_group()
-    audience.add_argument("--to", metavar="HOST", help="send to this host only (default: every host)")
+    audience = send.add_mutually_exclusive_group(required=True)
+    audience.add_argument("--to", metavar="HOST", help="send to this host")
     audience.add_argument("--topic", metavar="T", help="send to the subscribers of this topic")
+    audience.add_argument("--all", action="store_true", help="send to every host")
     send.add_argument(
         "--header", type=_header, metavar="NAME=VALUE", action="append", default=[], help="add a header (repeatable)"
     )
@@ -223,14 +224,13 @@ def _add_key(options: argparse.Namespace) -> int:
 
 
 def _open(options: argparse.Namespace, **arguments: Any) -> Agent:
-    """Open the agent. A person must ask for a takeover; a script may start without a state in every run."""
-    is_typed = sys.stdin is not None and sys.stdin.isatty()
-    settings = AgentSettings(may_take_over=options.take_over or not is_typed)
+    """Open the agent. With a copy of a credential, a takeover would end the real agent, so it must be asked for."""
+    settings = AgentSettings(may_take_over=options.take_over)
     agent = Agent(Path(options.file), ping_idle=options.ping_idle, settings=settings, **arguments)
     if options.take_over:
         with contextlib.suppress(AgentEnded):  # the command's first call reports it
             agent.rejoin()
-    elif is_typed and options.command == "send":  # a refused command must leave no message for the next one to send
+    elif options.command == "send":  # a refused command must leave no message for the next one to send
         started = time.monotonic()
         agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
         options.timeout = max(0.0, options.timeout - (time.monotonic() - started))
@@ -249,7 +249,7 @@ def _listen(options: argparse.Namespace) -> int:
                 for topic in topics:
                     agent.subscribe(topic)
             event = agent.receive(POLL_S)
-            # These two events mean that all subscriptions are gone.
+            # A new state has the subscriptions of the last one, which may differ. An empty topic ends them all.
             must_subscribe = isinstance(event, StateLost) or (isinstance(event, Subscription) and event.topic == "")
             if event is not None:
                 line, is_error = (_as_json(event), False) if options.json else _format_event(event)

@@ -46,9 +46,9 @@ mss-station plan --stations 100 --json
 mss-station status north --json
 mss-station status nowhere
 mss-station no-such-command
-mh-agent send bob.toml hello
-mh-agent send missing.toml hello
-mh-agent send bob.toml --retain hello
+mh-agent send bob.toml --all hello
+mh-agent send missing.toml --all hello
+mh-agent send bob.toml --all --retain hello
 """
 WITHOUT_SOUTH = """
 mss-station status south --json
@@ -70,7 +70,7 @@ mss-station logs keys north
 mss-station invite north
 mss-station run nowhere
 mss-station join east not-a-token --id east
-mh-agent send bob.toml --timeout 0.1 hello
+mh-agent send bob.toml --all --timeout 0.1 hello
 roamcast-audit --logs uploaded --out audit --date all --engine local
 roamcast-audit --logs uploaded --out audit --date never
 roamcast-audit --logs nowhere --out audit --date all --engine local
@@ -115,5 +115,6 @@ def run_script(group: Deployment, situation: str, script: str) -> Surface:
             assert output, f"{line}: exit code {code}\n{errors}"
             random_keys = ("topics",) if "logs keys" in line else ()  # it lists the topics by their random ids
             traits += json_traits(json.loads(output), VARIABLE_KEYS + random_keys)
-        surface[f"{line} ({situation})"] = traits
+        recorded = line.replace(".toml --all", ".toml")  # `mh-agent send` of 0.6.0 needed no audience
+        surface[f"{recorded} ({situation})"] = traits
     return surface

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -92,7 +90,7 @@ def test_a_replaced_device_remembers_that_and_can_rejoin_with_its_messages(group
     office, credential = enrol(group, "copied")
     with Agent(credential, suspended=True) as phone:
         key = phone.send(office.name, "queued").key
-    command = [Path(sys.executable).with_name("mh-agent"), "send", shutil.copy(credential, tmp_path)]
+    command = [Path(sys.executable).with_name("mh-agent"), "send", shutil.copy(credential, tmp_path), "--take-over"]
     done = subprocess.run([*command, "--to", office.name, "test"], capture_output=True, text=True, check=True)
     assert "had another state, which is now replaced" in done.stderr
     with Agent(credential) as phone:
@@ -112,21 +110,20 @@ def test_a_replaced_device_remembers_that_and_can_rejoin_with_its_messages(group
         assert [one.text for one in messages_until(office, "next run")] == ["test", "queued", "next run"]
 
 
-def test_a_command_typed_at_a_terminal_takes_over_only_when_told_to(group, tmp_path):
+def test_a_command_in_a_script_takes_over_only_when_told_to(group, tmp_path):
     office, credential = enrol(group, "typed")
     program, copy = Path(sys.executable).with_name("mh-agent"), shutil.copy(credential, tmp_path)
 
-    def typed(*arguments):
-        with ExitStack() as stack:
-            terminal = [stack.enter_context(open(end, "rb", buffering=0)) for end in os.openpty()][1]
-            return subprocess.run([program, *arguments], stdin=terminal, capture_output=True, text=True, timeout=120)
+    def run(*arguments):
+        command = [program, *arguments]
+        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
 
     with Agent(credential) as phone:
         assert phone.send(office.name, "first").wait(TIMEOUT_S) == "stored"
-        for done in (typed("send", copy, "--to", office.name, "refused"), typed("listen", copy)):
+        for done in (run("send", copy, "--to", office.name, "refused"), run("listen", copy)):
             assert done.returncode == 3 and "--take-over" in done.stderr
         assert phone.send(office.name, "unaffected").wait(TIMEOUT_S) == "stored"
-    assert typed("send", copy, "--take-over", "--to", office.name, "told").returncode == 0
+    assert run("send", copy, "--take-over", "--to", office.name, "told").returncode == 0
     assert [one.text for one in messages_until(office, "told")] == ["first", "unaffected", "told"]
 
 

@@ -82,7 +82,7 @@ def test_a_revoked_host_reports_the_possible_causes(
     station_command("hosts", "revoke", station.directory, "ann")
 
     def refusal_is_reported() -> bool:
-        assert mh_agent(["send", str(out), "hello", "--timeout", "1"]) == 4
+        assert mh_agent(["send", str(out), "--all", "hello", "--timeout", "1"]) == 4
         return REFUSAL in capsys.readouterr().err
 
     until(refusal_is_reported, "the command reports the refused key")  # a slow handshake can outlast one attempt

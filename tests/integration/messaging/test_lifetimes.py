@@ -148,7 +148,8 @@ def test_a_long_deadline_is_reported_once(group, caplog):
 
 def test_the_command_reports_a_long_deadline(group):
     group.enrol("a12")
-    command = [Path(sys.executable).with_name("mh-agent"), "send", group.credential("a12"), "--deadline", "60", "x"]
+    command = [Path(sys.executable).with_name("mh-agent"), "send", group.credential("a12"), "--all", "x"]
+    command += ["--deadline", "60"]
     assert "pass ttl" in subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
 
 

@@ -141,7 +141,7 @@ def test_a_stopped_process_receives_nothing_stale(bench: Bench, attach: Callable
 def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
     b = attach("b", "s2")
     file = bench.cluster.credentials["a"]
-    command = [program("mh-agent"), "send", str(file), "hello", "--deadline", str(DEADLINE_S)]
+    command = [program("mh-agent"), "send", str(file), "--all", "hello", "--deadline", str(DEADLINE_S)]
     end = time.monotonic() + TIMEOUT_S
     event = None
     while not isinstance(event, Live):
@@ -157,8 +157,8 @@ def test_the_command(bench: Bench, attach: Callable[[str, str], Any]) -> None:
     warning, outcome = done.stderr.splitlines()
     assert "a deadline of 20 s exceeds the group's live-delta" in warning
     assert (done.returncode, outcome) == (3, "mh-agent: dropped: unknown")
-    assert run_forked("mh-agent", "send", file, "hello", "--deadline", "0").returncode == 2
+    assert run_forked("mh-agent", "send", file, "--all", "hello", "--deadline", "0").returncode == 2
     for station in bench.cluster.stations:
         station.stop()
-    done = run_forked("mh-agent", "send", file, "hello", "--deadline", "1", "--timeout", "1")
+    done = run_forked("mh-agent", "send", file, "--all", "hello", "--deadline", "1", "--timeout", "1")
     assert done.returncode == 4 and "mh-agent: not-attached" in done.stderr

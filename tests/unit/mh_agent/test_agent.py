@@ -392,7 +392,7 @@ def test_async_agent(credential, station):
 
 def test_command_send(credential, station, capsys):
     codes = []
-    sender = threading.Thread(target=lambda: codes.append(main(["send", str(credential), "hello"])))
+    sender = threading.Thread(target=lambda: codes.append(main(["send", str(credential), "--all", "hello"])))
     sender.start()
     station.welcome()
     data = station.expect(Data)
@@ -403,7 +403,7 @@ def test_command_send(credential, station, capsys):
 
 
 def test_command_send_without_a_station_exits_4_and_stays_queued(credential, station, capsys):
-    assert main(["send", str(credential), "hello", "--timeout", "0.01"]) == 4
+    assert main(["send", str(credential), "--all", "hello", "--timeout", "0.01"]) == 4
     assert "pending" in capsys.readouterr().err
     with Agent(credential) as agent:
         assert agent.status["outbox"] == 1

@@ -1,4 +1,4 @@
-"""`mh-agent` with an ended membership or a misplaced credential."""
+"""`mh-agent` with an ended membership, a missing audience or a misplaced credential."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_a_membership_that_has_ended_is_reported_at_once(
     credential: Path, station: Any, capsys: pytest.CaptureFixture[str], answer: Any, why: str
 ) -> None:
     codes: list[int] = []
-    command = ["send", str(credential), "hello", "--timeout", "60"]
+    command = ["send", str(credential), "--all", "hello", "--timeout", "60"]
     sender = threading.Thread(target=lambda: codes.append(main(command)))
     sender.start()
     station.welcome()
@@ -34,6 +34,13 @@ def test_a_membership_that_has_ended_is_reported_at_once(
     sender.join(20)
     assert codes == [3], "it must not wait for its timeout"
     assert f"mh-agent: never to be sent: {why}" in capsys.readouterr().err
+
+
+def test_a_message_without_an_audience_is_not_sent_to_everybody(credential, capsys):
+    with pytest.raises(SystemExit) as exit_:
+        main(["send", str(credential), "hello", "--timeout", "0"])
+    assert exit_.value.code == 2 and "--to --topic --all is required" in capsys.readouterr().err
+    assert not credential.with_suffix(".state").exists()
 
 
 def test_a_misplaced_credential_is_not_shown(credential, capsys):

@@ -177,9 +177,9 @@ def test_a_body_that_starts_with_the_marker_may_have_the_full_size(make_agent, s
 
 
 def test_the_command_takes_headers_and_prints_events_as_json(capsys):
-    assert parser().parse_args(["send", "ada.toml", "--header", "a=b=c", "hello"]).header == [("a", "b=c")]
+    assert parser().parse_args(["send", "ada.toml", "--all", "--header", "a=b=c", "hello"]).header == [("a", "b=c")]
     with pytest.raises(SystemExit):
-        parser().parse_args(["send", "ada.toml", "--header", "a", "hello"])
+        parser().parse_args(["send", "ada.toml", "--all", "--header", "a", "hello"])
     assert "NAME=VALUE" in capsys.readouterr().err
     shown = json.loads(_as_json(Message(sender="ada", body=b"\xff", headers=HEADERS, key=("ada", 1, 2))))
     assert shown.items() >= {"event": "Message", "hex": "ff", "headers": HEADERS, "key": ["ada", 1, 2]}.items()

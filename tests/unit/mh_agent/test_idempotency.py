@@ -300,10 +300,10 @@ def test_the_text_of_a_key():
 
 def test_the_command_can_be_repeated(credential, saved_state, capsys):
     command = ["send", str(credential), "--timeout", "0.01", "--idempotency-key"]
-    for audience, is_repeat in (([], False), (["--to", "bob"], True)):
+    for audience, is_repeat in ((["--all"], False), (["--to", "bob"], True)):
         assert main([*command, "k", *audience, "hello"]) == 4
         assert ("repeated" in capsys.readouterr().err) == is_repeat
     assert len(saved_state().outbox) == 1
     for wrong in ([""], ["k", "--deadline", "1"]):
         with pytest.raises(SystemExit, match="2"):
-            main([*command, *wrong, "hello"])
+            main([*command, *wrong, "--all", "hello"])

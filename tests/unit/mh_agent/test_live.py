@@ -295,22 +295,20 @@ def test_send_live(
 
 
 def test_send_live_that_is_never_attached(credential: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["send", str(credential), "hello", "--deadline", "1", "--timeout", "0.1"]) == 4
+    assert main(["send", str(credential), "--all", "hello", "--deadline", "1", "--timeout", "0.1"]) == 4
     assert "mh-agent: not-attached" in capsys.readouterr().err
 
 
 def test_send_live_after_the_membership_has_ended(credential: Path, station: Any) -> None:
-    sender, codes = run_send(credential, "--deadline", "1", "--timeout", "60")
+    sender, codes = run_send(credential, "--all", "--deadline", "1", "--timeout", "60")
     station.expect(Hello)
     station.send(Refused("revoked", "this host was revoked"))
     sender.join(20)
     assert codes == [3]
 
 
-@pytest.mark.parametrize(
-    "options", [("0",), ("-1",), ("nan",), ("inf",), ("1e300",), ("x",), ("1", "--retain", "--topic", "t")]
-)
+@pytest.mark.parametrize("options", [("0",), ("-1",), ("nan",), ("inf",), ("1e300",), ("x",), ("1", "--retain")])
 def test_send_live_with_invalid_arguments(credential: Path, options: tuple[str, ...]) -> None:
     with pytest.raises(SystemExit) as ended:
-        main(["send", str(credential), "hello", "--deadline", *options])
+        main(["send", str(credential), "--topic", "t", "hello", "--deadline", *options])
     assert ended.value.code == 2

@@ -84,7 +84,7 @@ def test_ping_idle_is_combined_with_the_settings(make_agent, station):
         agent.broadcast(b"x")
 
 
-@pytest.mark.parametrize("command", [["listen"], ["send", "hello"]])
+@pytest.mark.parametrize("command", [["listen"], ["send", "--all", "hello"]])
 def test_ping_idle_on_the_command_line(credential, station, command):
     arguments = [command[0], str(credential), *command[1:], "--ping-idle"]
     with pytest.raises(SystemExit, match="2"):

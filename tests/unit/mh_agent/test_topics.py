@@ -272,7 +272,9 @@ def test_command_send_on_a_topic(credential, station, capsys, await_refusal, opt
     assert capsys.readouterr().err == ("mh-agent: refused: no such topic: 't'\n" if refused else "")
 
 
-@pytest.mark.parametrize("options", [["--to", "bob", "--topic", "t"], ["--retain"], ["--retain", "--to", "bob"]])
+@pytest.mark.parametrize(
+    "options", [["--to", "bob", "--topic", "t"], ["--retain", "--all"], ["--retain", "--to", "bob"]]
+)
 def test_wrong_use_of_topics(credential, options, capsys):
     with pytest.raises(SystemExit) as exit_:
         main(["send", str(credential), *options, "hello"])
