@@ -155,7 +155,8 @@ WITH last_changes AS (
     JOIN {{ ref('clients') }} f ON f.host = i.host AND f.incarnation = i.former
     JOIN {{ ref('changes') }} c ON c.client = f.client
     JOIN {{ ref('change_ids') }} k ON k.client = c.client AND k.topic = c.topic AND k.change = c.change
-    WHERE i.former <> 0 AND i.wall >= {{ unaudited_from }} AND {{ n_of('k.id') }} <= {{ item('i.delivered', slot_of('k.id')) }}
+    WHERE i.former <> 0 AND i.wall >= {{ unaudited_from }}
+        AND {{ n_of('k.id') }} <= {{ item('i.delivered', slot_of('k.id')) }}
     GROUP BY i.client, i.host, i.incarnation, i.station, i.wall, f.client, c.topic)
 SELECT DISTINCT c.client, c.station, c.change AS message, c.wall, c.topic,
     if(c.is_sub, 'lacks the subscription', 'has a cancelled subscription') AS difference,

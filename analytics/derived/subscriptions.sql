@@ -18,7 +18,8 @@ WHERE id > lowest
 -- table inheritances if any('inherited_events')
 -- One row for each `inherited` event, which releases from 0.7.0 on log with a JOIN entry. If a device has joined at two
 -- stations at once, the list of the lower join order `is_superseded`, unless the other JOIN entry inherits nothing.
-SELECT c.client, i.*, max(if(i.former <> 0, i.join_order, 0)) OVER (PARTITION BY c.client) > i.join_order AS is_superseded
+SELECT c.client, i.*,
+    max(if(i.former <> 0, i.join_order, 0)) OVER (PARTITION BY c.client) > i.join_order AS is_superseded
 FROM {{ ref('inherited_events') }} i JOIN {{ ref('clients') }} c ON c.host = i.host AND c.incarnation = i.incarnation
 
 -- table logged_changes if any('subscribed_events') or any('all_entries', among('kind', SUBSCRIPTION_KINDS))
@@ -30,8 +31,8 @@ FROM {{ ref('inherited_events') }} i JOIN {{ ref('clients') }} c ON c.host = i.h
 -- night has settled.
 --
 -- Such an event also supplies a SUB that a new incarnation inherits, which precedes all of its own changes. After an
--- `inherited` event, that SUB keeps the positions of its entry (`is_inherited`). Older releases put it in force from the
--- start. Once the JOIN entry is settled, the carried state says which of these SUBs still count.
+-- `inherited` event, that SUB keeps the positions of its entry (`is_inherited`). Older releases put it in force from
+-- the start. Once the JOIN entry is settled, the carried state says which of these SUBs still count.
 --
 -- A SUB from before the logs precedes all the logged changes. If a station ordered a change during a gap in its log,
 -- the position is unknown. A SUB then counts from the restatement on and any other change from the start, so that no
@@ -75,9 +76,11 @@ WITH sources AS (
     ANTI JOIN (SELECT client, slot FROM {{ ref('all_entries') }} WHERE kind = {{ Kind.JOIN }} AND is_settled) j
         ON j.client = c.client AND j.slot = s.station AND s.seg <> 0
     {% if has_heirs %}
-    ANTI JOIN {{ ref('inheritances') }} o ON o.client = c.client AND o.station = s.station AND o.is_superseded AND s.seg <> 0
+    ANTI JOIN {{ ref('inheritances') }} o
+        ON o.client = c.client AND o.station = s.station AND o.is_superseded AND s.seg <> 0
     LEFT JOIN (SELECT DISTINCT client FROM {{ ref('inheritances') }}) h ON h.client = c.client
-    LEFT JOIN {{ ref('all_entries') }} p ON p.id = {{ id('s.slot', 's.n') }} AND p.kind = {{ Kind.SUB }} AND p.client <> h.client
+    LEFT JOIN {{ ref('all_entries') }} p
+        ON p.id = {{ id('s.slot', 's.n') }} AND p.kind = {{ Kind.SUB }} AND p.client <> h.client
     {% endif %}
     {% if repairs %}
     LEFT JOIN {{ ref('unlogged_subs') }} u

@@ -131,7 +131,7 @@ class ChatClient:
                 return self._handle_presence(event)
             case Subscription():
                 return self._handle_subscription(event)
-            case StateLost():  # a new incarnation has no subscriptions
+            case StateLost():  # the state that was lost may have left some of these rooms
                 self._resubscribe()
                 return Update("missed")
             case Discontinuity():

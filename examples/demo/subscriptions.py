@@ -153,7 +153,7 @@ class Subscriptions:
                 state.interval = None
 
     def _reincarnate(self) -> None:
-        """End all subscriptions. The new incarnation may still receive what its predecessor received."""
+        """Make all subscriptions uncertain: the new incarnation inherits those that its station knew of."""
         for state in self._states.values():
             state.may_be = {True, False}
             if state.interval is not None:

@@ -3,8 +3,8 @@
 The confirmed ones are saved with the acknowledgement of their events. A new owner therefore asks for none again, which
 would bring their retained messages once more.
 
-After a rollback the host keeps the subscriptions of the later state, which the table may not list. Those that are not
-wanted show by their messages, and are then ended.
+After a rollback or a takeover, the host keeps the subscriptions of the other state, which the table may not list. Those
+that are not wanted show by their messages, and are then ended.
 """
 
 from __future__ import annotations

@@ -129,9 +129,9 @@ def test_the_recipient_loses_its_state(start, tmp_path):
     phone.subscribe("news")
     read(phone, "<subscribed>")
     phone.close()
-    assert office.broadcast("discarded", "news").wait(TIMEOUT_S) == "stored"
+    assert office.broadcast("news", "news").wait(TIMEOUT_S) == "stored"
     store(office, "phone", "kept")
-    assert read(group.agent("phone", state=tmp_path / "second"), "kept") == ["<state lost>", "kept"]
+    assert read(group.agent("phone", state=tmp_path / "second"), "kept") == ["<state lost>", "news", "kept"]
 
 
 @pytest.mark.parametrize("copies", ["1", "auto"])

@@ -97,7 +97,7 @@ def test_a_new_key_shuts_the_lost_device_out_and_keeps_the_rest(
             call(name, public_key=old_key)
 
 
-def test_only_the_first_device_with_the_new_key_inherits_subscriptions(make_group: MakeGroup, tmp_path: Path) -> None:
+def test_every_device_with_the_new_key_inherits_the_subscriptions(make_group: MakeGroup, tmp_path: Path) -> None:
     group = make_group(1)
     (admin,) = start(group)
     admin.topics.add("news")
@@ -105,7 +105,8 @@ def test_only_the_first_device_with_the_new_key_inherits_subscriptions(make_grou
     with Agent(admin.hosts.enrol("bob").credential, state=tmp_path / "lost") as lost:
         assert subscribe(lost, "news") == "subscribed"
     credential = admin.hosts.rekey("bob").credential
-    for device, expected in (("second", [b"second news", b"second"]), ("third", [b"third"])):
+    for device in ("second", "third"):
+        expected = [f"{device} news".encode(), device.encode()]
         with Agent(credential, state=tmp_path / device) as bob, Agent(tmp_path / "ann.toml") as ann:
             assert bob.send("ann", b"here").wait(TIMEOUT_S) == "stored"
             ann.broadcast(f"{device} news".encode(), "news")

@@ -137,7 +137,7 @@ def test_each_of_two_expiries_has_its_own_number() -> None:
 
 
 @pytest.mark.long
-def test_a_new_device_inherits_all_but_the_topic_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_device_at_an_older_release_inherits_all_but_the_topic_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     world = three_wait()
     world.now += DAY
     old = INCARNATION[B]

@@ -115,7 +115,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
     return this.submitMany(Kind.mail, host, bodies, options);
   }
 
-  /** Subscribe to a topic, a wildcard such as `pos.*`, or a `presenceTopic`. That outlasts restarts and a lost state. */
+  /** Subscribe to a topic, a wildcard such as `pos.*`, or a `presenceTopic`. That outlasts even a lost state. */
   subscribe(topic: string): Promise<Receipt>;
   /** @internal */
   subscribe(topic: string, options: Pick<DurableOptions, "callKey">): Promise<Receipt>;
