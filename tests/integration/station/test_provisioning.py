@@ -60,7 +60,7 @@ def test_a_new_key_shuts_the_lost_device_out_and_keeps_the_rest(
     group = make_group(stations)
     admins = start(group)
     first, last = admins[0], admins[-1]
-    first.hosts.enrol_many([NewHost("ann"), NewHost("bob", groups=["crew"])], tmp_path)
+    first.hosts.enrol_many([NewHost("ann", groups=["trusted"]), NewHost("bob", groups=["crew", "trusted"])], tmp_path)
     first.topics.add("orders", receive="@crew")
     first.topics.add("chat")
     until(lambda: len(keys_at(last)) == len(last.topics.list()) == 2, "the hosts and topics have arrived")
@@ -101,8 +101,8 @@ def test_every_device_with_the_new_key_inherits_the_subscriptions(make_group: Ma
     group = make_group(1)
     (admin,) = start(group)
     admin.topics.add("news")
-    admin.hosts.enrol("ann", out=tmp_path / "ann.toml")
-    with Agent(admin.hosts.enrol("bob").credential, state=tmp_path / "lost") as lost:
+    admin.hosts.enrol("ann", out=tmp_path / "ann.toml", groups=["trusted"])
+    with Agent(admin.hosts.enrol("bob", groups=["trusted"]).credential, state=tmp_path / "lost") as lost:
         assert subscribe(lost, "news") == "subscribed"
     credential = admin.hosts.rekey("bob").credential
     for device in ("second", "third"):
