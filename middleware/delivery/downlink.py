@@ -335,8 +335,9 @@ class Downlink:
         if session.pages.transfer is not None:
             return self._serve_page(session, session.pages.transfer)
         entries, place = self._next_entries(session)
-        # Duplicates and lost bodies are never sent. An empty frame lets the host acknowledge past them.
-        idle_end = end if station.duplicates or station.lost_bodies else places.position
+        # Duplicates, lost bodies and inherited SUBs are never sent. An empty frame lets the host acknowledge past them.
+        has_unsent = station.duplicates or station.lost_bodies or self._has_inherited_sub(session)
+        idle_end = end if has_unsent else places.position
         if entries:
             for last, part in self._cut(entries, end if place is None else entries[-1][0], session):
                 self._emit((channel,), sent, last, part)
@@ -346,6 +347,10 @@ class Downlink:
             sent = idle_end
         places.put(session, place, sent)
         return len(entries)
+
+    def _has_inherited_sub(self, session: HostSession) -> bool:
+        changes = self.station.registry.state(session.host_id.number).changes
+        return bool(changes) and not changes[0].number  # inherited ones come first
 
     def _serve_page(self, session: HostSession, transfer: Transfer) -> int:
         """Send one page of a wildcard's retained messages, if the host has room. Return its cost in entries."""

@@ -100,6 +100,15 @@ def test_an_unacknowledged_subscription_still_begins_at_its_first_sub(net):
     assert phone.got == ["StateLost", "holds the floor", "waiting"]
 
 
+def test_nothing_stays_in_the_backlog_for_an_idle_heir_of_an_unacknowledged_subscription(net):
+    (phone,) = net.attach(phone=1)
+    phone.acknowledges = False
+    phone.subscribe()
+    reinstall(net, phone, 1)
+    net.drain()
+    assert (listed(net, phone), net.kept()) == (["t"], {})
+
+
 def test_a_subscription_that_was_cancelled_or_revoked_is_not_inherited(net):
     phone, office = away_subscriber(net)
     phone.acknowledges = False
