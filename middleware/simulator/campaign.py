@@ -20,6 +20,7 @@ from roamcast.middleware.simulator.scenarios.networks.options import draw_networ
 from roamcast.middleware.simulator.scenarios.networks.run import run_networks
 from roamcast.middleware.simulator.scenarios.runner import require_one_of
 from roamcast.middleware.simulator.scenarios.stations import options as stations
+from roamcast.middleware.simulator.scenarios.stations.rollback import draw_rollback, run_rollback
 from roamcast.middleware.simulator.scenarios.stations.run import run
 from roamcast.middleware.simulator.scenarios.unicast.options import draw_unicast
 from roamcast.middleware.simulator.scenarios.unicast.run import run_unicast
@@ -53,6 +54,7 @@ TABLE: dict[str, Scenario] = dict(
         _full_system("ttl", "like failover, with messages that expire"),
         _full_system("revocations", "like topics, with hosts that are revoked, erased and forgotten"),
         _full_system("upgrade", "any of these, with the hosts without tokens and header-only entries of old stores"),
+        ("rollback", Scenario("a station goes back to an earlier state", draw_rollback, run_rollback)),
         ("lan", Scenario("configuration replication alone", draw_lan, run_lan)),
         ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),
         ("live", Scenario("delta-causal ordering alone", draw_live, run_live)),

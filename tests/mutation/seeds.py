@@ -106,7 +106,9 @@ KILLS = (
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
     Kill("disk:PutRow", "mixed", 2, "false rollback", NO_FAMILY),
-    Kill("late:PutRow", "mixed", 15, "rows differ", NO_FAMILY),
+    Kill("late:PutRow", "mixed", 15, "false rollback", NO_FAMILY),
+    Kill("unknown_run_accepted", "rollback", 6, "silent loss", {}),
+    Kill("receipts_unproven", "rollback", 27, "silent loss", {}),
     Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
     Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
     Kill("disk:PutHostState", "mixed", 10, "order", NO_FAMILY),

@@ -33,6 +33,7 @@ BATCHES = {
     "ttl": 30,
     "revocations": 30,
     "upgrade": 30,
+    "rollback": 30,
     "networks": 15,
     "lan": 200,
     "cmd": 1000,

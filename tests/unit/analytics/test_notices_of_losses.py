@@ -69,6 +69,20 @@ def test_a_removal_that_waits_does_not_explain_every_later_notice() -> None:
     assert unexplained(world) == [[], [], [], [], ["undecided"]]
 
 
+def test_a_store_in_doubt_explains_a_notice_on_a_later_day() -> None:
+    net = LoggedGroup(1)
+    a, w = net.attach(a=1, w=1)
+    a.suspend()
+    net.tick(1, lambda core: core.doubt_store(), lambda core: core.set_linked())
+    net.run(20 * SECOND)
+    net.next_day()
+    net.next_day()
+    a.move(1)
+    w.send("direct", "a")
+    assert (a.got, w.got) == (["Discontinuity", "direct"], ["Discontinuity"])
+    assert set(net.verdicts()) == {"clean"}
+
+
 def test_a_loss_that_races_a_retirement_explains_a_notice_on_a_later_day() -> None:
     net = LoggedGroup(1, 2, 3, copies=1)
     a, w = net.attach(a=2, w=3)

@@ -1,0 +1,19 @@
+"""The scenario `rollback`: its seeds pass, and they reach stops, forks and gaps."""
+
+from __future__ import annotations
+
+import pytest
+
+from roamcast.middleware.simulator.scenarios.stations.rollback import run_rollback
+from tests.tiers import sample_size
+
+
+@pytest.mark.parametrize(
+    ("options", "reached"),
+    [({"stations": 1}, "stopped"), ({"stations": 2}, "gaps"), ({"stations": 3, "has_witness": True}, "forks")],
+    ids=["lone", "pair", "absent peer"],
+)
+def test_no_loss_is_silent(options: dict[str, int], reached: str) -> None:
+    results = [run_rollback(seed, overrides=options) for seed in range(sample_size(full=8, long=60))]
+    assert [(result.seed, result.rule, result.witness) for result in results if result.rule] == []
+    assert any(result.counts[reached] for result in results)
