@@ -91,7 +91,9 @@ def subscriptions_differ(group: Group, checker: DeliveryChecker, names: Sequence
             there = set(core.subscriptions.names(session.record))
             seen = checker.topics.of(checker.current[name])
             here = seen.subs.keys()
-            if there - seen.may_have != here:
+            # A subscription that has ended before the new device joined is not inherited, and no event says so.
+            unsure = {topic for topic, one in seen.subs.items() if one.inherited_at is not None and not one.is_certain}
+            if (there ^ here) - seen.may_have - unsure:
                 left.append(f"{name} is subscribed to {sorted(there)} at {slot}, but its application to {sorted(here)}")
     return left
 
