@@ -13,7 +13,6 @@ from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.reserve import RESERVE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import SOCKET_NAME
-from roamcast.mss_station.system.datadir import ORIGIN_FILE
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.system.ports import LOOPBACK
 from roamcast.mss_station.testing import LocalGroup
@@ -65,6 +64,6 @@ def build(home: Path, stations: int, fill: Callable[[SteppedStage], None] = stor
         fill(stage)
         stage.end(*stage.agents, *stage.stations.keys() - {VICTIM})
         assert stage.stations[VICTIM].engine._store.checkpoint()
-        left_out = shutil.ignore_patterns(SOCKET_NAME, RESERVE_NAME, ORIGIN_FILE, f"{STORE_NAME}-*")
+        left_out = shutil.ignore_patterns(SOCKET_NAME, RESERVE_NAME, f"{STORE_NAME}-*")
         shutil.copytree(group.directory, home, ignore=left_out)
         (home / "wall").write_text(str(clock.wall()))

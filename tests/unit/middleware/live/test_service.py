@@ -135,7 +135,7 @@ def test_entries_of_one_tick_do_not_lock_out_live_messages(net, live_trio):
     a.send(b"2")
     net.deliver()
     first, second = [flight for flight in net.held if flight[1] == 2]
-    both = DataBatch(1, first[2].rows + second[2].rows, second[2].live[:0] + first[2].live + second[2].live)
+    both = DataBatch(1, first[2].rows + second[2].rows, first[2].live + second[2].live, first[2].runs)
     net.held.clear()
     net.hand(1, 2, both)
     assert b.got == [b"1", b"*x", b"2"] and c.got == [b"1", b"*x", b"2"]
