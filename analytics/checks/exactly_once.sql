@@ -121,9 +121,10 @@ WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n
 -- `kept_claimed` is the same without the journal's evidence.
 --
 -- A new device's first session is logged only once the device confirms it. If the host has expired in between, the
--- session's base already covers what the expiry discarded. It delivers nothing, and the next one must bring the notice.
+-- session's base already covers what the expiry discarded, or a part of that if another station has decided it. The
+-- session delivers nothing, and the next one must bring the notice.
 WITH expired_while_joining AS (
-    SELECT s.session, {{ each('max(' ~ item('m.base', '#') ~ ') AS base#') }}
+    SELECT s.session, {{ each('max(least(' ~ item('m.base', '#') ~ ', ' ~ item('s.base', '#') ~ ')) AS base#') }}
     FROM {{ ref('client_starts') }} l
     JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session AND s.reported <= 0
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what = {{ EXPIRED }}
@@ -131,7 +132,7 @@ WITH expired_while_joining AS (
     ANTI JOIN {{ ref('logged_sessions') }} later
         ON later.client = s.client AND later.previous_epoch = s.epoch AND NOT later.gap
     WHERE (l.join_rank <> 0 OR s.opening = {{ JOINED_AT }})
-        AND {{ each(item('s.base', '#') ~ ' >= ' ~ item('m.base', '#'), ' AND ') }}
+        AND (m.wall < s.wall OR {{ each(item('s.base', '#') ~ ' >= ' ~ item('m.base', '#'), ' AND ') }})
     GROUP BY s.session),
 sources AS (
     SELECT b.client, b.slot, b.epoch, b.final_base AS passed, b.final_base AS claimed,
@@ -437,8 +438,8 @@ GROUP BY d.client, d.id, d.epoch, d.place, d.wall
 -- - An expiry explains one absence. If bob expires on Monday and acknowledges a new session on Tuesday, it does not
 --   explain a notice on Friday. The log does not name the entry that publishes an expiry, so a session that begins at
 --   another station within the margin may precede it (`racing`), unless nothing else explains that session's notice.
--- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device. It explains
---   the notice to the new one.
+-- - If bob expires while the JOIN entry of his new device is in transit, the expiry names his old device, or none
+--   at a station that lacks the BIND too. It explains the notice to the new one.
 -- - The notices of a loss precede its `closed` event, and a `lossy` event announces them (`follows_announcement`). A
 --   station before 0.6.0 logs none, so the next night decides about a notice just before midnight.
 -- - A loss no longer explains a notice once the host has had a session without one, more than the grace period after
@@ -453,8 +454,8 @@ losses AS (
 inherited AS (
     SELECT DISTINCT l.client
     FROM {{ ref('client_starts') }} l JOIN {{ ref('incarnations') }} a ON a.host = l.host AND a.turn < l.turn
-    JOIN {{ ref('members') }} m ON m.client = a.client
-    WHERE m.what = {{ EXPIRED }}
+    JOIN {{ ref('members') }} m ON m.host = a.host
+    WHERE m.what = {{ EXPIRED }} AND (m.client = a.client OR m.incarnation = 0)
         AND (l.join_id IS NULL OR {{ item('m.base', slot_of('l.join_id')) }} < {{ n_of('l.join_id') }})),
 racing AS (
     SELECT p.session, m.station, m.wall

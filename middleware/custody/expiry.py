@@ -19,7 +19,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.model.delivery_log import EXPIRED, LEFT, MEMBER
 from roamcast.middleware.model.host_frames import NoSession, Refused, Replaced
 from roamcast.middleware.model.host_state import HostProgress, HostState
-from roamcast.middleware.model.rows import HostId, Kind, Vector, covers, enrolling_slot
+from roamcast.middleware.model.rows import HostId, Kind, Vector, covers, enrolling_slot, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import HostEntry, PutHost
 from roamcast.middleware.state.record import Record
@@ -230,7 +230,10 @@ class Expiry:
         host_id = HostId(host, 0 if entry is None else entry.incarnation)
         records = station.stays(host_id) or [Record(host_id, 0)]
         self._report(max(records, key=lambda record: record.session_epoch), cause, even_if_empty=True)
-        station.log(MEMBER, *host_id, EXPIRED, station.vector())
+        # Own entries that await their second copy precede the expiry too. A session that the host opens meanwhile
+        # covers them, and the audit would otherwise take that session for its return.
+        preceding = (*[0] * station.own, station.table.origins[station.own].stored)
+        station.log(MEMBER, *host_id, EXPIRED, merged(station.vector(), preceding))
         station.publish([HostProgress(*host_id, floor=station.vector(), life=state.life + 1)])
         self._orphaned_at.pop(host, None)
 

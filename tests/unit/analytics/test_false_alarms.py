@@ -81,10 +81,10 @@ def test_a_late_station_does_not_keep_a_night_from_settling() -> None:
     assert (floor[1], floor[2]) == (6, 6)
 
 
-def audit_gap_after_a_join(*, join_arrives_first: bool) -> Report:
+def audit_gap_after_a_join(*, join_arrives_first: bool, former: int = INCARNATION[C]) -> Report:
     """Cid joins again at station 2, and station 1 expires its former incarnation. Cid's next session has a gap."""
     world = story()
-    former, new = INCARNATION[C], INCARNATION[C] + 1
+    new = INCARNATION[C] + 1
     world.log_host(C, station=2, name="cid")
     world.log_session(C, station=2, incarnation=new, epoch=1, at=JOINED_AT, gap=True)
     world.log_ack(C, station=2, incarnation=new, epoch=1, cursor=JOINED_AT)
@@ -98,9 +98,26 @@ def audit_gap_after_a_join(*, join_arrives_first: bool) -> Report:
     return audit(world.segments())
 
 
-def test_an_expiry_that_races_with_a_join_explains_a_gap_of_the_new_incarnation() -> None:
-    assert audit_gap_after_a_join(join_arrives_first=False).verdict == CLEAN
-    assert violations(audit_gap_after_a_join(join_arrives_first=True)) == {"gap_unexplained"}
+@pytest.mark.parametrize("former", [INCARNATION[C], 0], ids=["bound", "binding unknown"])
+def test_an_expiry_that_races_with_a_join_explains_a_gap_of_the_new_incarnation(former: int) -> None:
+    assert audit_gap_after_a_join(join_arrives_first=False, former=former).verdict == CLEAN
+    assert violations(audit_gap_after_a_join(join_arrives_first=True, former=former)) == {"gap_unexplained"}
+
+
+def test_a_first_session_may_begin_after_a_part_of_what_another_station_has_expired() -> None:
+    world = RestatingWorld((A, B))
+    world.enrol(C)
+    world.replicate()
+    world.send(B, to=C)
+    world.replicate()
+    world.base[C] = list(world.vector[1])
+    world.send(B, to=A)
+    world.log_expired(C, station=world.at[B], incarnation=0)
+    world.log_session(C, station=1, epoch=1, at=JOINED_AT, base=world.base[C])
+    world.replicate()
+    world.log_session(C, station=1, epoch=2, last_epoch=1, cursor=JOINED_AT, gap=True)
+    world.log_ack(C, station=1, epoch=2, cursor=-1)
+    assert not violations(audit(world.segments()))
 
 
 @pytest.mark.parametrize(("pause", "kind"), [(STEP, "discontinuity"), (2 * GRACE, "gap_unexplained")])

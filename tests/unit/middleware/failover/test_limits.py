@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.model.backlog import MemoryBacklog
+from roamcast.middleware.model.delivery_log import MEMBER, Logged
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.stream import backlog_size
-from tests.unit.middleware.failover.group import COLLECTED
+from tests.unit.middleware.failover.group import COLLECTED, entries
 
 BODY = "x" * 1_000
 
@@ -131,6 +132,15 @@ def test_a_host_that_returns_at_the_last_moment_has_time_to_acknowledge(net):
     a.acknowledge()
     net.run(200 * SECOND)
     assert (a.got, discarded(net)) == ([BODY], [])
+
+
+def test_the_log_of_an_expiry_covers_the_own_entries_that_await_their_second_copy(net):
+    w, a = net.attach(w=1, a=1)
+    net.hold = entries(of=1)
+    w.send("undelivered", to="a")
+    effects = net.tick(1, lambda core: core.expire_host(a.number))
+    (base,) = [each.values[-1] for each in effects if isinstance(each, Logged) and each.event == MEMBER]
+    assert base[1] + 1 == net.cores[1].station.table.origins[1].stored
 
 
 @pytest.mark.rules("expiry_after_freeze", away_max=60 * SECOND, clock_settle=0)
