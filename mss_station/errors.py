@@ -57,6 +57,10 @@ class NotNow(Error):
     """The station cannot make the change at present, and has changed nothing. A later attempt may succeed."""
 
 
+class StartNeeded(NotNow):
+    """The change needs the answers of the station's peers, so the station must run."""
+
+
 class StationStarting(NotNow):
     """The station waits for a peer to answer, or is catching up with the configuration of one."""
 
@@ -72,6 +76,10 @@ class NotReplicated(Error):
 
 class OutcomeUnknown(Error):
     """The station did not answer a request, or too few peers confirmed an enrolment. It may still take effect."""
+
+
+class StoppedUnconfirmed(OutcomeUnknown):
+    """The station has begun to stop before enough peers had confirmed an enrolment."""
 
 
 class StationRetired(Error):

@@ -14,8 +14,11 @@ from roamcast.mss_station.errors import (
     DirectoryInUse,
     NotFound,
     OutcomeUnknown,
+    StartNeeded,
     StationStarting,
+    StoppedUnconfirmed,
 )
+from roamcast.mss_station.monitoring.health import Reason, ask_health
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.store import STORE_NAME, read_incomplete
 from roamcast.mss_station.system.control import (
@@ -177,6 +180,27 @@ def await_catch_up(path: Path) -> None:
         except Error:  # it is stopped or stuck, so its store is the only evidence
             pass
         return
+
+
+def across_restart(path: Path, change: Callable[[], T]) -> T:
+    """Return the result of `change`. If it fails because the station in `path` stops, repeat it after the start.
+
+    The directory is not locked meanwhile, so that the station can start. The wait ends after `START_WAIT_S`.
+    """
+    pauses = _start_pauses(path)
+    while True:
+        try:
+            return change()
+        except (StartNeeded, StoppedUnconfirmed):
+            if not any(_is_running(path) for _ in pauses):
+                raise
+
+
+def _is_running(path: Path) -> bool:
+    try:
+        return ask_health(path).reason not in (Reason.STOPPED, Reason.STOPPING, Reason.STUCK)
+    except Error:  # it has closed the connection
+        return False
 
 
 def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json | None]:

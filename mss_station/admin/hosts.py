@@ -11,7 +11,7 @@ from typing import Final, NoReturn
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost, place_in_list
-from roamcast.mss_station.admin.client import AdminSession, await_catch_up, batches, look_up, session
+from roamcast.mss_station.admin.client import AdminSession, across_restart, await_catch_up, batches, look_up, session
 from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
@@ -186,8 +186,8 @@ class Hosts:
         up, and the agent keeps trying; `Admin.sync` waits for all stations. At a running station, the cost does not
         depend on the size of the fleet. At a stopped one, each call loads the store, so prefer `enrol_many` there.
 
-        A new name needs a majority of the stations, or half of them including the lowest slot, so a stopped station
-        enrols it only if it has no peers. A known name and key can be repeated at any station.
+        A new name needs a majority of the stations, or half of them including the lowest slot, so at a stopped station
+        with peers, the call waits 15 s for a start. A known name and key can be repeated at any station.
 
         Args:
             name: Up to 64 letters, digits, `.`, `_` or `-`.
@@ -474,16 +474,19 @@ class Hosts:
         remedy = "if so, `mss-station hosts rekey` issues another credential"
         if path is not None:
             remedy = f"its key is in {path}: run the same command again"
-        try:
+
+        def send() -> tuple[Json, AdminSession]:
             with session(self._path, f"host {issued.name} may or may not {outcome}; {remedy}") as station:
-                answer = station.request(request)
+                return station.request(request), station
+
+        try:
+            return across_restart(self._path, send)
         except OutcomeUnknown:
             raise
         except Error:
             if path is not None and not is_repeated:
                 path.unlink(missing_ok=True)
             raise
-        return answer, station
 
 
 def _refuse_stopped() -> NoReturn:

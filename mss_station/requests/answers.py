@@ -13,6 +13,7 @@ from roamcast.mss_station.errors import (
     NotNow,
     OutcomeUnknown,
     StationStarting,
+    StoppedUnconfirmed,
     UsageError,
 )
 from roamcast.mss_station.system.control import Json, NotRunning, ask
@@ -24,6 +25,7 @@ _REFUSALS: Final[dict[str, type[Error]]] = {
     "taken": NameTaken,
     "starting": StationStarting,
     "not_now": NotNow,
+    "stopped_unconfirmed": StoppedUnconfirmed,
     "outcome_unknown": OutcomeUnknown,
     "wrong_use": UsageError,
 }

@@ -22,7 +22,14 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, StationStarting
+from roamcast.mss_station.errors import (
+    NameTaken,
+    NotNow,
+    OutcomeUnknown,
+    SchemaError,
+    StationStarting,
+    StoppedUnconfirmed,
+)
 from roamcast.mss_station.requests.quorum import RULE, missing_stations
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
@@ -143,7 +150,7 @@ class EnrolmentRaces:
             has = partial(replicator.confirmations.has, upto=max(writes), entries=replicator.entries.values())
             holders = [id for id in replicator.catch_up.peers if id in heard or has(id, inherited=False)]
             if missing := self._missing(holders):
-                raise OutcomeUnknown(
+                raise (StoppedUnconfirmed if self._engine.loop.is_stopping else OutcomeUnknown)(
                     f"the enrolment is not confirmed, and may still be undone: {RULE}; missing: {', '.join(missing)}; "
                     "try again with the same key, later or at another station"
                 )

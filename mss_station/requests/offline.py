@@ -22,7 +22,7 @@ from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_schema import GROUPS, TOPICS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import NotNow
+from roamcast.mss_station.errors import NotNow, StartNeeded
 from roamcast.mss_station.requests.changes import change_commands
 from roamcast.mss_station.runtime.bootstrap import OpenedStore, make_core, make_log, open_store, prime_core
 from roamcast.mss_station.runtime.upgrade import check_may_migrate
@@ -87,17 +87,21 @@ class StoppedStation:
             )
         return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
 
-    def _started_core(self) -> StationCore:
-        """Return the core for an enrolment. Raises NotNow if a peer may have given out the same names."""
+    def _check_may_enrol(self) -> None:
+        """Raise NotNow if a peer may have given out the same names."""
         opened = self._opened
         # A station that has peers without having run or joined is a founder of a `LocalGroup` that is being set up.
         if (peers := opened.registry.stations()) and (opened.image.starts or opened.has_only_joined):
-            raise NotNow(
+            raise (NotNow if opened.has_only_joined else StartNeeded)(
                 f"no host can be enrolled now: this station is stopped, so it cannot ask "
                 f"{', '.join(peer.id for peer in peers)} whether a name is free; start it and try again, or use a "
                 "running station"
             )
+
+    def _started_core(self) -> StationCore:
+        self._check_may_enrol()
         if self._core is None:
+            opened = self._opened
             core = self._core = make_core(opened.registry, self._config.info.slot, opened.image)
             core.begin(self._clock.now(), self._clock.wall())
             prime_core(opened.registry, core)

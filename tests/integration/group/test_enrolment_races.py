@@ -151,7 +151,7 @@ def test_a_station_that_was_down_does_not_supersede_a_host(group, office):
         for name in keys:
             assert office.send(name, "waits").wait(TIMEOUT_S) == "stored"
         with pytest.raises(NotNow):
-            stale.admin.hosts.enrol(while_stopped)
+            stale.admin.hosts.enrol_many([while_stopped], group.directory / "refused")
         stale.spawn()
         until(stale.status, "the station to answer")
         again = stale.admin.hosts.enrol(while_starting, public_key=keys[while_starting].public)

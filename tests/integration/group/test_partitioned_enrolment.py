@@ -67,6 +67,7 @@ def test_a_station_that_is_stopped_or_has_started_alone_only_repeats_enrolments(
         early = s1.admin.hosts.enrol("early", public_key=key).host
         for station in group.stations:
             station.stop()
+        monkeypatch.setattr("roamcast.mss_station.admin.client.START_WAIT_S", 0)
         for station, peer in ((s1, s2), (s2, s1)):
             hosts = station.admin.hosts
             for enrol in (
@@ -80,7 +81,6 @@ def test_a_station_that_is_stopped_or_has_started_alone_only_repeats_enrolments(
 
         s2.start()
         assert s2.admin.hosts.enrol("early", public_key=key).host == early
-        monkeypatch.setattr("roamcast.mss_station.admin.client.START_WAIT_S", 0)
         with pytest.raises(NotNow, match="missing: s1; try again"):
             s2.admin.hosts.enrol("phone")
         assert names(s1) == names(s2) == {"early"}

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from examples.support.cluster import Cluster
 from examples.support.commands import CommandFailed, station_command
 from roamcast.mh_agent import Agent, Discontinuity, generate_keys
-from roamcast.mss_station import cli
+from roamcast.mss_station import NewHost, cli
 from roamcast.mss_station.errors import NotNow
 from tests.integration.station.catch_up_checks import events_before_the_end, is_ready
 from tests.support.incoming_links import throttle
 from tests.support.late_stations import LateGroup
+from tests.support.unconfirmed_enrolments import enrol_unconfirmed, launch
 from tests.support.waiting import TIMEOUT_S, until
 
 
@@ -97,12 +99,12 @@ def test_a_waiting_change_does_not_continue_on_the_store_of_a_station_that_has_c
             s2.admin.hosts.enrol("phone")
 
 
-def test_an_enrolment_at_a_stopped_station_does_not_empty_a_group_that_it_has_missed(tmp_path):
+def test_a_new_member_at_a_stopped_station_does_not_empty_a_group_that_it_has_missed(tmp_path):
     with LateGroup(tmp_path, 2) as group:
         s1, s2 = group.stations
         s2.stop()
         s1.admin.groups.set("phones", ["ada"])
-        s2.admin.hosts.enrol("bob", groups=["phones"])
+        s2.admin.groups.add("phones", ["bob"])
         s2.start()
         group.sync()
         assert s1.admin.groups.get("phones").hosts == ("ada", "bob")
@@ -110,12 +112,11 @@ def test_an_enrolment_at_a_stopped_station_does_not_empty_a_group_that_it_has_mi
 
 def test_a_device_learns_that_the_messages_for_its_other_enrolment_were_discarded(tmp_path):
     keys = {name: generate_keys() for name in ("ada", "bob")}
-    with LateGroup(tmp_path, 2) as group:
-        backend = group.agent("backend", "s1")
-        group.cut("s1", "s2")
-        until(lambda: not any(station.linked_peers() for station in group.stations), "the stations are apart")
-        for station in group.stations:
-            later = {name: station.admin.hosts.enrol(name, public_key=keys[name].public) for name in keys}
+    with Cluster(tmp_path, 2, launch=launch) as group:
+        s1, s2 = group.stations
+        backend = group.agent("backend", "s2")
+        enrol_unconfirmed(group, s2, [NewHost(name, keys[name].public) for name in keys])
+        later = {name: s1.admin.hosts.enrol(name, public_key=keys[name].public) for name in keys}
         assert backend.send("ada", "for the first number").wait(TIMEOUT_S) == "stored"
         group.restore()
         group.sync()

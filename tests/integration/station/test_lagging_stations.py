@@ -135,28 +135,25 @@ def test_a_subscription_survives_on_a_membership_that_only_a_slow_station_has(tm
 
 
 @pytest.mark.parametrize("absence", ["stop", pytest.param("partition", marks=pytest.mark.long)])
-def test_two_returning_stations_keep_the_hosts_that_the_third_has_enrolled_alone(tmp_path, absence):
+def test_a_returning_station_keeps_the_hosts_that_only_a_slow_peer_can_tell_it_of(tmp_path, absence):
     keys = {f"phone-{number}": generate_keys() for number in range(6)}
     with Trio(tmp_path) as group:
-        s1, *others = group.stations
-        group.cut("s1")
+        s1, s2, s3 = group.stations
+        group.cut("s3")
         if absence == "stop":
-            for station in others:
-                station.stop()
-        until(lambda: not s1.linked_peers(), "s1 is alone")
-        if absence == "stop":  # stations that stayed up wait only `GRACE` for one peer, not for a long transfer
+            s3.stop()
             group.begin_bulk_change(s1, 1_000).result()
         first = [s1.admin.hosts.enrol(name, public_key=keys[name].public).host for name in keys]
+        s2.stop()
 
         narrow_links(group, s1, round_trip_s=0.25)
-        reconnect(group, s1)
-        for station in others:
-            station.start()
-        until(lambda: all("s1" in station.linked_peers() for station in others), "the links are open")
-        again = group.pool.map(enrol_contested, others * 3, keys, keys.values())
+        reconnect(group, s3)
+        s3.start()
+        until(lambda: "s1" in s3.linked_peers(), "the link is open")
+        again = group.pool.map(enrol_contested, [s3] * len(keys), keys, keys.values())
         assert [enrolment.host for enrolment in again] == first
         narrow_links(group, s1)
-        group.sync()
+        group.start()
         for station in group.stations:
             assert list(station.admin.hosts.list()) == first
 

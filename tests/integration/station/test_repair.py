@@ -231,14 +231,15 @@ def check_audit(group, logs, out):
 
 
 @pytest.mark.parametrize("kind", ["application", pytest.param("magic", marks=pytest.mark.long)])
-def test_mail_is_reported_and_the_logs_tail_is_uploaded(cluster, tmp_path, kind):
+def test_mail_is_reported_and_the_logs_tail_is_uploaded(cluster, tmp_path, monkeypatch, kind):
     one, other = cluster(2).stations
     station_command("mail", "send", one.directory, "s2", "unread")
     until(lambda: other.status()["mail"]["inbox"]["mails"], "the mail has arrived")
     one.stop()
     station_command("mail", "send", other.directory, "s1", "unsent")
     other.stop()
-    other.admin.hosts.enrol("late")  # at a stopped station, the event stays in the store's tail
+    monkeypatch.setattr("roamcast.mss_station.requests.offline.StoppedStation._check_may_enrol", lambda station: None)
+    other.admin.hosts.enrol("late")  # at a stopped station, the event stays in the store's tail, as after a crash
     damage(other, kind)
     one.start()
 
