@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.model.host_frames import Move, NoSession, ResumeToken, Uack, Wait
-from roamcast.middleware.model.settings import DAY, Settings
+from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station import Admin
 from roamcast.mss_station.cli import main
@@ -46,14 +46,15 @@ def test_stored_settings_of_withdrawn_modes_are_replicated_and_have_no_effect(
     with open_store(path, config) as opened:
         entries = tuple(signed_entry(path, config.info, key, value, wall) for key, value in values.items())
         opened.store.commit(entry_writes(entries, wall))
+        founded = opened.registry.settings()
     running = [group.start(name) for name in group.names]
     second = Admin(group.path("s2"))
-    until(lambda: {entry.key for entry in second.config.list("settings/")} == set(values))
+    until(lambda: {entry.key for entry in second.config.list("settings/")} >= set(values))
     for each in running:
-        assert each.call(lambda driver: driver.settings) == Settings()
+        assert each.call(lambda driver: driver.settings) == founded
         assert each.status()["configuration"]["faults"] == [] and each.status()["failover"]["enabled"]
     assert second.settings.get("failover").text == "on" and "configuration_fault" not in caplog.text
-    assert [entry.text for entry in second.config.list("settings/")] == [f"{v} (no effect)" for v in stored.values()]
+    assert [second.config.get(key).text for key in values] == [f"{value} (no effect)" for value in stored.values()]
     assert main(["config", "get", str(second.path), "settings/failover"]) == 0
     assert capsys.readouterr().out == "on (default)\n"
     second.config.delete("settings/lean-bodies")

@@ -23,6 +23,7 @@ def problems(station):
 def test_a_station_whose_transfer_is_cut_short_serves_warns_and_takes_changes(tmp_path, capsys):
     with LateGroup(tmp_path, 2) as group:
         s1, s2 = group.stations
+        group.enrol(["office", "phone"], "s2")
         with group.missed_by(s2, "restart"):
             group.add_readers(2_000)
         group.wait_for_a_part(s2)

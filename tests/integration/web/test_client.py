@@ -409,7 +409,7 @@ def test_a_push_is_saved_in_order_with_and_without_a_running_tab(device, chromiu
 
 def test_an_app_that_used_open_keeps_its_state(device, group, bob):
     tab, keys = device.open(), generate_keys()
-    credential = group.admin.hosts.enrol("carol", public_key=keys.public).credential
+    credential = group.admin.hosts.enrol("carol", public_key=keys.public, groups=["trusted"]).credential
     tab.run(f"localStorage.credential = {json.dumps(credential)}")
     tab.run(f"localStorage.keys = JSON.stringify({json.dumps({'secretKey': keys.secret})})")
     former = f"roamcast.open({json.dumps(credential)}, {json.dumps({'secretKey': keys.secret})})"

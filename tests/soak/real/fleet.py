@@ -169,8 +169,8 @@ def _lowers_group(pid: int) -> bool:
 
 
 def _is_replicated(admin: Admin, hosts: int) -> bool:
-    groups = admin.groups.list()
-    return bool(admin.topics.list() and groups) and len(groups[0].hosts) == len(admin.hosts.list()) == hosts
+    sizes = {group.name: len(group.hosts) for group in admin.groups.list()}
+    return bool(admin.topics.list()) and sizes.get("fleet") == sizes.get("trusted") == len(admin.hosts.list()) == hosts
 
 
 def _wait(condition: Callable[[], object], what: str) -> None:
