@@ -13,9 +13,7 @@ from tests.support.waiting import TIMEOUT_S, until
 
 @pytest.fixture(scope="module")
 def group():
-    with LocalGroup(
-        2, hosts=["eve", "ada", "office"], settings={"topic-default": "*"}, settings={"presence": True}
-    ) as group:
+    with LocalGroup(2, hosts=["eve", "ada", "office"], settings={"presence": True, "topic-default": "*"}) as group:
         group.admin.topics.add("news")
         group.sync()
         group.admin.groups.add("backend", "office")
