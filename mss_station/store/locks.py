@@ -33,6 +33,10 @@ IN_USE_RANGES: Final = {"": (0x4000_0002, 510), "-shm": (128, 1)}
 FLOCK: Final = struct.Struct("hhqqi0q")
 """Linux's `struct flock`: type, whence, start, length and process id."""
 
+INDEX_HEADER: Final = struct.Struct("=8xI4xI12x8s8x")
+"""Of the header that the file `-shm` has twice: the commits since its creation, the committed frames, and the salts."""
+
+_last_commits: dict[FileId, tuple[bytes, int]] = {}
 _connections: WeakKeyDictionary[Connection, FileId] = WeakKeyDictionary()
 _mutex = threading.Lock()
 """Keeps a connection from being registered while `read_header` has its file open."""
@@ -69,8 +73,23 @@ def read_header(path: Path) -> bytes | None:
     with _mutex:
         if _file_id(path) in _connections.values():
             return None
+        _note_last_commit(path)
         with path.open("rb") as file:
             return file.read(HEADER_BYTES)
+
+
+def _note_last_commit(path: Path) -> None:
+    """Read the log's index that a killed writer has left. The next connection rebuilds it, with no commits counted."""
+    with suppress(OSError, struct.error), open(f"{path}-shm", "rb") as file:
+        first, second = file.read(INDEX_HEADER.size), file.read(INDEX_HEADER.size)
+        commits, frames, salts = INDEX_HEADER.unpack(first)
+        if commits and first == second:
+            _last_commits[_file_id(path)] = salts, frames
+
+
+def take_last_commit(path: Path) -> tuple[bytes, int] | None:
+    """Return the salts and the committed frames of the log as its last writer left them, if `read_header` saw that."""
+    return _last_commits.pop(_file_id(path), None)
 
 
 class OpenFiles:

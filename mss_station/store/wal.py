@@ -4,6 +4,9 @@ SQLite replays the log up to the first invalid frame, and silently drops the res
 but after damage it drops confirmed commits. The two can look the same, so a dropped commit only puts the store *in
 doubt* (docs/internals/restore.md). The format is described at https://www.sqlite.org/fileformat2.html#walformat.
 
+One case can be told apart. A kill between a frame's header and its page leaves a broken commit at the very end, and
+also leaves SQLite's index of the log, which shows that this commit was never completed.
+
 The dropped frames are also compared with the database. If a checkpoint has evidently copied them, the store is damaged.
 If it only may have, the whole store is verified.
 """
@@ -21,6 +24,7 @@ from typing import Final, NamedTuple
 from roamcast.mss_station.errors import StoreFull, StoreUnwritable
 from roamcast.mss_station.store import opening
 from roamcast.mss_station.store.failures import damaged, unreadable
+from roamcast.mss_station.store.locks import take_last_commit
 from roamcast.mss_station.store.verification import verify
 from roamcast.mss_station.system.markers import DOUBT_MARKER
 from roamcast.transport.durable_files import sync_folder
@@ -52,8 +56,9 @@ def examine_log(path: Path) -> bool:
             return False
         with opening.reading(path) as connection:
             (page_bytes,) = connection.execute("PRAGMA page_size").fetchone()
+        last_commit = take_last_commit(path)
         kept = _kept_frames(_read_frames(log, page_bytes))
-        if kept is None:
+        if kept is None or (last_commit == (_salts(log), kept) and _ends_in_torn_commit(_read_frames(log, page_bytes))):
             return False
         may_be_mixed = _compare_with_database(path, _read_frames(log, page_bytes), kept)
     except OSError as error:
@@ -88,6 +93,17 @@ def _kept_frames(frames: Iterator[_Frame]) -> int | None:
                 return kept
             kept = count
     return None
+
+
+def _salts(log: Path) -> bytes:
+    with log.open("rb") as file:
+        return file.read(HEADER.size)[16:24]
+
+
+def _ends_in_torn_commit(frames: Iterator[_Frame]) -> bool:
+    """Return whether the first broken frame is a commit, which only frames from an earlier use of the file follow."""
+    broken = next(frame for frame in frames if not frame.is_intact)
+    return bool(broken.page and broken.commit_size) and not any(frame.page for frame in frames)
 
 
 def _compare_with_database(path: Path, frames: Iterator[_Frame], kept: int) -> bool:

@@ -43,6 +43,13 @@ def flip(station, offset, bit=0):
     wal_of(station).write_bytes(data)
 
 
+def append_torn_commit(station):
+    """Add the header of a commit frame without its page."""
+    data = wal_of(station).read_bytes()
+    torn_commit = (struct.pack(">II", 1, 1) + data[16:24]).ljust(FRAME, b"\0")  # page, size and the log's salts
+    wal_of(station).write_bytes(data[: len(data) - (len(data) - 32) % FRAME] + torn_commit)
+
+
 def broadcast(group, host, station, bodies):
     """Attach a host, have each message stored in a commit of its own, and close the agent."""
     with group.agent(host, station) as agent:
@@ -193,9 +200,8 @@ def test_after_an_ordinary_kill_one_peer_is_enough(witnessed):
 @pytest.mark.long
 def test_after_a_torn_write_the_station_continues_once_all_peers_have_answered(witnessed):
     first, witness, _ = witnessed.stations
-    data = wal_of(first).read_bytes()
-    torn_commit = (struct.pack(">II", 1, 1) + data[16:24]).ljust(FRAME, b"\0")  # page, size and the log's salts
-    wal_of(first).write_bytes(data[: len(data) - (len(data) - 32) % FRAME] + torn_commit)
+    append_torn_commit(first)
+    (first.directory / f"{STORE_NAME}-shm").unlink()  # it is never synced, so it does not survive a power loss
     start_and_assert_waits_for_s2(first)
     witness.start()
     broadcast(witnessed, "ada", "s1", [NEW])
@@ -222,6 +228,23 @@ def test_a_log_that_was_checkpointed_before_its_damage_stops_the_station(tmp_pat
         assert "would mix older pages with newer ones" in station.output()
         with pytest.raises(CommandFailed, match="restore"):
             station_command("recover", station.directory)
+
+
+@pytest.mark.parametrize("is_damaged", [False, True], ids=["killed within a frame", "last page damaged"])
+def test_a_broken_last_frame_causes_a_gap_only_if_it_had_been_committed(tmp_path, is_damaged):
+    with LocalGroup(hosts=["ada", "bob", "cy"], directory=tmp_path) as group:
+        station = group.station("s1")
+        group.agent("bob").close()
+        broadcast(group, "ada", "s1", [EARLIER])
+        group.admin.topics.add("last-commit")
+        station.kill()
+        if is_damaged:
+            flip(station, wal_of(station).stat().st_size - 1)
+        else:
+            append_torn_commit(station)
+        station.start()
+        broadcast(group, "cy", "s1", [NEW])
+        assert receive_through(group.agent("bob"), NEW) == [*[Discontinuity] * is_damaged, EARLIER, NEW]
 
 
 @pytest.fixture
