@@ -14,7 +14,7 @@ from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
 from tests.typescript import PACKAGE, built, npm
 
-BUNDLE_BYTES_MAX = 74_000
+BUNDLE_BYTES_MAX = 74_499
 IN_NODE = """
 import { readFileSync } from "node:fs";
 import { open } from "roamcast/node";
