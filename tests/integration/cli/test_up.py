@@ -111,7 +111,7 @@ def test_a_group_forms_in_any_order_and_outlives_its_first_volume(site, tmp_path
     admin = Admin(site.home / "s3")
     assert [admin.settings.get(name).text for name in ("failover", "away-max")] == ["on", "14d"]
     for name in ("ada", "bob"):
-        admin.hosts.enrol(name, out=tmp_path / f"{name}.toml")
+        admin.hosts.enrol(name, out=tmp_path / f"{name}.toml", groups=["trusted"])
     admin.sync(TIMEOUT_S)
     with Agent(tmp_path / "ada.toml") as ada:
         assert ada.send("bob", "before").wait(TIMEOUT_S) == "stored"

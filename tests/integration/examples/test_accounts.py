@@ -61,7 +61,7 @@ def accounts(group, tmp_path, monkeypatch):
 
     def enrol(user, public_key):
         name = f"{user}-{sha256(public_key.encode()).hexdigest()[:12]}"
-        return group.route(group.admin.hosts.enrol(name, public_key=public_key).credential), name
+        return group.route(group.admin.hosts.enrol(name, public_key=public_key, groups=["trusted"]).credential), name
 
     def log_out(host, discarded):
         group.admin.hosts.revoke(host)

@@ -19,7 +19,7 @@ def test_rooms_subjects_permissions_presence_and_roaming(start_example: Callable
     ada.type("/join garden", "you are in garden", r"\[garden\] \* the subject is: tomatoes, mostly \(bob\)")
     ada.type("\x1b[2J", r"\[garden\] ada: \N{REPLACEMENT CHARACTER}\[2J")
     ada.type("/topic beans", r"\[garden\] \* ada set the subject: beans")
-    ada.type("/join vault", "you may not enter vault: no right to receive (topics/vault/receive)")
+    ada.type("/join vault", r"you may not enter vault: no right to receive \(topics/vault/receive\)")
     ada.type("/grant vault", r"\$ mss-station topics grant s1 vault receive ada", "may receive on vault: ada")
     ada.type("/join vault", "you are in vault", "the subject is: where the gold is")
     ada.type("/move s3", "you are attached at s3")
