@@ -145,7 +145,7 @@ def test_a_device_completes_a_credential_with_its_own_key(admin: Admin, shell: S
     assert shell.station("hosts enrol ann --out ann.toml --public-key", public)[0] == 0
     issued = Path("ann.toml").read_text()
     assert admin.hosts.enrol("ann", public_key=public).credential == issued
-    assert "mh-agent add-key" in shell.agent("send ann.toml hello")[2]
+    assert "mh-agent add-key" in shell.agent("send ann.toml --all hello")[2]
     Path("ann.toml").chmod(0o644)
     code, _, errors = shell.agent("add-key ann.toml other.key")
     assert code == 3 and "issued for another key" in errors and Path("ann.toml").read_text() == issued

@@ -82,7 +82,7 @@ def test_a_setting_is_set_shown_and_reset(operator: Operator) -> None:
     text = operator.output("config delete", AWAY)
     assert text.startswith(f"{AWAY} is reset to 30d\nit replaces 7d, written at s1 on ")
     assert operator.output("config get", AWAY) == "30d (default)\n"
-    assert operator.output("config list", "settings/") == "no entries\n"
+    assert operator.output("config list", AWAY) == "no entries\n"
     states = [(line["value"], line["state"]) for line in operator.json("config history", AWAY)]
     assert states == [(None, "holds"), (7 * DAY, "replaced"), (14 * DAY, "replaced")]
     assert "(deleted)" in operator.output("config history", AWAY)

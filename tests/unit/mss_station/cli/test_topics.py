@@ -31,6 +31,7 @@ def test_a_topic_is_created_listed_and_removed(operator: Operator) -> None:
         ARRIVES.strip(),
     ]
     operator.output("topics add news")
+    operator.output("config set settings/topic-default *")
     assert operator.json("topics list") == [
         {"name": "news", "send": None, "receive": None},
         {"name": "weather", "send": ["@crew", "ann"], "receive": None},
@@ -40,7 +41,7 @@ def test_a_topic_is_created_listed_and_removed(operator: Operator) -> None:
     text = operator.output("topics remove weather")
     assert text == f"topic weather is deleted: every subscription to it ends\n{ARRIVES}"
     assert [topic["name"] for topic in operator.json("topics list")] == ["news"]
-    assert list(operator.held()) == ["topics/news"], "its permissions are deleted too"
+    assert [key for key in operator.held() if key.startswith("topics/")] == ["topics/news"], "its permissions are deleted too"
 
 
 def test_the_audit_gets_the_names_of_current_and_removed_topics(operator: Operator) -> None:
@@ -217,6 +218,7 @@ def test_permissions_and_groups_are_configuration_entries(operator: Operator) ->
     assert "topics/news/receive nobody" in listed and "groups/crew ann, bob" in listed
     assert operator.permitted("news", "receive") == () and operator.permitted("news", "send") == ("ann",)
     assert "has permission lists; use `mss-station topics remove" in operator.refused("config delete topics/news")
+    operator.output("config set settings/topic-default *")
     for permission in topic_schema.PERMISSIONS:
         text = operator.output(f"config delete topics/news/{permission}")
         assert text.startswith(f"topics/news/{permission} is deleted: every host has this permission\nit replaces ")
