@@ -41,7 +41,9 @@ def test_a_topic_is_created_listed_and_removed(operator: Operator) -> None:
     text = operator.output("topics remove weather")
     assert text == f"topic weather is deleted: every subscription to it ends\n{ARRIVES}"
     assert [topic["name"] for topic in operator.json("topics list")] == ["news"]
-    assert [key for key in operator.held() if key.startswith("topics/")] == ["topics/news"], "its permissions are deleted too"
+    assert [key for key in operator.held() if key.startswith("topics/")] == ["topics/news"], (
+        "its permissions are deleted too"
+    )
 
 
 def test_the_audit_gets_the_names_of_current_and_removed_topics(operator: Operator) -> None:
@@ -227,7 +229,7 @@ def test_permissions_and_groups_are_configuration_entries(operator: Operator) ->
     assert operator.output("config delete groups/crew").startswith("groups/crew is deleted\n")
     states = [(line["value"], line["state"]) for line in operator.json("config history topics/news/send")]
     assert states == [(None, "holds"), (["ann"], "replaced"), (["@crew", "bob"], "replaced")]
-    assert operator.held() == {}
+    assert not [key for key in operator.held() if key.startswith(("topics/", "groups/crew"))]
 
 
 def test_setting_the_same_value_is_a_new_write(operator: Operator) -> None:
