@@ -126,7 +126,8 @@ WHERE c.acked AND c.message IS NOT NULL AND {{ n_of('c.id') }} > t.base AND {{ n
 WITH expired_while_joining AS (
     SELECT s.session, {{ each('max(least(' ~ item('m.base', '#') ~ ', ' ~ item('s.base', '#') ~ ')) AS base#') }}
     FROM {{ ref('client_starts') }} l
-    JOIN {{ ref('logged_sessions') }} s ON s.session = l.first_session AND s.reported <= 0
+    JOIN {{ ref('logged_sessions') }} s ON s.client = l.client AND s.reported <= 0
+        AND (s.session = l.first_session OR s.previous_epoch = 0)
     JOIN {{ ref('members') }} m ON m.host = s.host AND m.what = {{ EXPIRED }}
     ANTI JOIN {{ ref('client_starts') }} older ON older.client = m.client AND older.turn < l.turn - 1
     ANTI JOIN {{ ref('logged_sessions') }} later
