@@ -60,7 +60,7 @@ from roamcast.mss_station.services.eraser import Eraser
 from roamcast.mss_station.services.forgetter import Forgetter
 from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.invitations import Invitations
-from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation
+from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation, ProofSecret
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.peer_checks import PeerChecks
 from roamcast.mss_station.services.peer_list import PeerList
@@ -516,8 +516,7 @@ class Station:
             metrics=metrics,
         )
         engine.every_second(own_record.publish)
-        secret = f"{read_host_keys(self._path).secret} {own.slot} {own.generation}".encode()
-        engine.on_first_tick(lambda: engine.core.set_secret(secret))
+        proofs = ProofSecret(self._path, own, engine)
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
@@ -550,7 +549,9 @@ class Station:
         Reinstater(path=self._path, registry=registry, engine=engine, metrics=metrics)
         Forgetter(slot=own.slot, registry=registry, engine=engine, metrics=metrics)
 
-        keys = KeyInstaller(local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record)
+        keys = KeyInstaller(
+            local=local, listeners=listeners, dialer=dialer, log=log, own_record=own_record, proofs=proofs
+        )
         rotation = KeyRotation(
             path=self._path,
             registry=registry,

@@ -29,7 +29,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -153,9 +153,13 @@ class Admission:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
             station.refuse(channel, "bad-hello", "sequence number out of range")
-        elif frame.token is not None and (not frame.last_epoch or entry(_token_past(frame), station.own) > own_stored):
-            station.notice("alarm", "host-knows-more", host=host, c=entry(_token_past(frame), station.own))
-            station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
+        elif frame.token is not None and not frame.last_epoch:
+            station.refuse(channel, "bad-claim", "a first HELLO cannot have a resume token")
+        elif frame.token is not None and (claim := entry(_token_past(frame), station.own)) > own_stored:
+            if self.sessions.doubt_history(host, claim):
+                station.send_to_host(channel, Reset(frame.epoch, station.registry.delivered.get(host_id, 0)))
+            else:
+                station.refuse(channel, "bad-claim", "the resume token covers messages that this station never sent")
         else:
             return False
         return True

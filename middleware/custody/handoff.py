@@ -177,10 +177,9 @@ class Handoff:
         if record is None or request.last_epoch != record.session_epoch:
             return None
         cursor = request.cursor - record.stream.shift
-        if cursor > station.table.last_position:
-            last = station.table.last_position
-            station.notice("alarm", "host-knows-more", host=record.host_id.number, c=cursor, last=last)
-            return "bad-claim"
+        sent = station.table.last_position if record.channel is not None else record.stream.last_sent
+        if cursor > max(sent, record.stream.acked_cursor):
+            return "reset" if self.sessions.doubt_history(record.host_id.number, cursor) else "bad-claim"
         return None if cursor >= record.stream.acked_cursor else "reset"
 
     def _close(self, record: Record, asker: int, request: HandoffReq) -> None:

@@ -174,6 +174,21 @@ class Sessions:
             if session.record.lossy != self._losses(session.host_id.number):
                 self.end(session.record, NoSession(), "another enrolment of the host had messages")
 
+    def doubt_history(self, host: int, claim: int) -> bool:
+        """Prepare a gap for a host that claims more than it was sent. Return whether it must be answered with RESET.
+
+        Either the host is faulty, or this station has gone back, and only a proof may stop the station. If the host
+        went on from its position, it would skip the messages that have those numbers now. A new incarnation gets them.
+        The host is only refused while it has a session here, or until a peer has had its chance to stop the station.
+        """
+        station = self.station
+        station.notice("alarm", "host-knows-more", host=host, c=claim)
+        if not station.linked or self.downlink.sessions_of(host):
+            return False
+        name, run = station.name_of(host), station.table.timeline.runs(station.own)[-1].id
+        station.superseded[name] = tuple(sorted({*station.superseded.get(name, ()), run}))
+        return True
+
     def _lacks_loss_notice(self, record: Record) -> bool:
         """Return whether the session's WELCOME must report a gap for a loss. The host keeps its backlog."""
         return self._is_loss_unpublished(record) and record.lossy != record.lossy_confirmed

@@ -12,6 +12,7 @@ get an earlier position than the subscription.
 from __future__ import annotations
 
 from collections import deque
+from itertools import chain, islice
 
 from roamcast.middleware.custody.expiry import Expiry, has_expired
 from roamcast.middleware.custody.sessions import Sessions
@@ -76,6 +77,9 @@ ACKS_PER_PROGRESS = 64
 """ACKs have no answer, and hundreds can pile up behind a long upload. This many take about as long as a fragment."""
 SILENCE_CHECKS_PER_TICK = 500
 """The most sessions that one tick checks for silence, and so the most that it closes."""
+PROOF_INTERVAL = SECOND
+PROOFS_PER_TICK = 32
+"""With `PROOF_INTERVAL`, the limits on the proofs that follow deliveries. One witness of a rollback is enough."""
 TIMESTAMP_LEAD = 300 * SECOND
 """The most by which an agent's timestamp may lead the fastest station's wall clock; it may also lead the hybrid clock
 by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot push all clocks into the future."""
@@ -300,6 +304,30 @@ class Uplink:
                     self.backpressure.send_wait(channel)
         self._uack.clear()
         station.out[:0] = first
+
+    def prove_deliveries(self) -> None:
+        """Send a proof, in a UACK, to hosts that have just been sent entries of which no peer needs to have a copy.
+
+        A host that only receives would otherwise get its next proof with a PONG, minutes later. Until then it could not
+        show that this station has gone back, although nobody else may know.
+        """
+        station = self.station
+        receivers, self.downlink.receivers = self.downlink.receivers, []
+        if station.fifo.peers and station.fifo.copies > 1:
+            return
+        sessions = map(station.channels.get, chain.from_iterable(receivers))
+        for session in islice(filter(self._lacks_proof, filter(None, sessions)), PROOFS_PER_TICK):
+            session.proven_at = station.now
+            if proof := self.sessions.evidence.proof(session):
+                last_number = station.registry.delivered.get(session.host_id, 0)
+                station.send_to_host(session.channel, Uack(session.epoch, last_number, *session.last_id, proof))
+
+    def _lacks_proof(self, session: HostSession) -> bool:
+        if session.wait_sent_at or session.proven >= self.station.table.last_position:
+            return False
+        # An agent takes a UACK as a sign that its frames arrive, so a silent host gets no second one.
+        at = session.proven_at
+        return at is None or (self.station.now - at >= PROOF_INTERVAL and session.last_received_at >= at)
 
     def _confirm_session(self, session: HostSession) -> bool:
         """Confirm the session if necessary. Return False if the frame must be ignored, to be retransmitted later."""

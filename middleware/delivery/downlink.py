@@ -59,6 +59,8 @@ class Downlink:
         self._by_host: dict[int, list[HostSession]] = {}
         """The sessions by host number. A host may still have a superseded one among them."""
         self._with_token: set[Channel] = set()
+        self.receivers: list[Sequence[Channel]] = []
+        """The channels of each frame since `Uplink.prove_deliveries` last took them."""
         self._served_to = places.position
         """The end of the log at the last flush."""
         self._swept_at = places.position
@@ -159,6 +161,7 @@ class Downlink:
         for effect in out[first:]:
             if type(effect) is Deliver:
                 record_frame(effect.entries, [sessions[channel].entries for channel in effect.channels])
+                self.receivers.append(effect.channels)
 
     def _serve_due(self, end: int) -> None:
         """Serve the hosts that are queued or due, as far as this tick's budget for reading the backlog allows."""

@@ -82,10 +82,13 @@ def join_payload(state: HostState, binding: HostProgress, *, is_bound: bool, has
     """
     if is_bound:
         subs = {topic: sub for topic, sub in subs_since_floor(state) if not sub.number}
-    elif has_sent or (binding.ephemeral and (state.ephemeral or not state.epoch)):
-        subs = {}  # a program without a state would otherwise collect the subscriptions of all its runs
+    elif has_sent:
+        subs = {}
     else:
         subs = _first_subs(state)
+        if binding.ephemeral and (state.ephemeral or not state.epoch):
+            # A program without a state would otherwise collect the subscriptions of all its runs.
+            subs = {topic: sub for topic, sub in subs.items() if not sub.number}
     inherited = tuple(number for topic, sub in sorted(subs.items()) for number in (topic, sub.slot, sub.n))
     return pack_progress([binding._replace(inherited=inherited)])
 

@@ -202,7 +202,7 @@ class Quotas:
             return None
         audience = -addressee if kind is Kind.MAIL else addressee
         if (refusal := self._full_queue(host, audience, size)) is not None:
-            _note(self._refused_at, queue_of(audience), station.now)
+            _note(self._refused_at, queue_of(audience) if refusal is QUEUE_FULL else audience, station.now)
             return refusal
         limit = self._settings.retained_bytes_max
         if limit and kind is Kind.RETAINED and isinstance(frame, TopicData) and not self._is_exempt(host):

@@ -93,6 +93,8 @@ class HostSession:
     """The monotonic time of the host's last frame."""
     last_id: MessageId = (0, 0)
     """The id of the host's last message that was delivered during this session; (0, 0) if there is none."""
+    proven_at: int | None = None
+    """The monotonic time of the last proof that has followed a delivery."""
     reported_stable: Vector = ()
     """The last `Pong.stable`."""
 

@@ -154,7 +154,8 @@ class StationState:
         """True once the topics have been configured. Until then no subscription counts as denied."""
         self.catch_up = CatchUpState()
         self.superseded: dict[str, tuple[int, ...]] = {}
-        """By host name, the numbers that have lost it to another enrolment while messages waited for them."""
+        """By host name, the numbers that have lost it to another enrolment while messages waited for them, and
+        the runs in which the host has claimed a history that this station lacks."""
         self.spools = Spools()
         for key in sorted(image.records):
             self.add(Record.of(image.records.pop(key)))  # the next record can reuse the image's memory

@@ -90,7 +90,7 @@ class ControlEntries:
         is_new = entry.incarnation == row.incarnation and not was_current
         is_highest = entry.stamp == (row.number, row.slot, row.n)
         if is_new:
-            state = after_new_incarnation(state, row, update)
+            state = replace(after_new_incarnation(state, row, update), since=station.wall, stuck_since=state.read_at)
         elif was_current:
             state = after_second_binding(state, row, update, is_highest=is_highest)
         if is_highest and row.kind is Kind.JOIN and row.slot == station.own:

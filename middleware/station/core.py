@@ -253,6 +253,8 @@ class StationCore:
                 station.out += self.live.tagged(batches)
             self.uplink.flush()
             self.live.flush()
+            if self.downlink.receivers:
+                self.uplink.prove_deliveries()
             self.bodies.run_timers(declare_lost=False)
             station.out += station.fifo.tick(station.now, station.hlc)
         out, station.out = station.out, []

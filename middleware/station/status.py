@@ -12,7 +12,7 @@ from roamcast.middleware.custody.retention import Retention
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.live.service import Live
-from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, queue_of
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import backlog_size
@@ -84,7 +84,7 @@ class CoreStatus:
     def holders_of(self, topic: str | None) -> list[str]:
         """Return the hosts that hold the full queue of a topic or a wildcard, or that of the broadcasts for None."""
         station = self.station
-        queue = EVERYBODY if topic is None else queue_of(station.topics.number(topic, station.numbers)) or NOBODY
+        queue = EVERYBODY if topic is None else station.topics.number(topic, station.numbers) or NOBODY
         return [station.name_of(host) for host in self.retention.full_queues.hosts_of(queue) if station.is_member(host)]
 
     def home_of(self, number: int) -> int:

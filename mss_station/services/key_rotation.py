@@ -23,6 +23,8 @@ from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.net.dialer import Dialer, PeerAddress
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.bootstrap import LocalConfig
+from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys
@@ -91,17 +93,47 @@ class KeyProbes:
         socket.close()
 
 
+class ProofSecret:
+    """The secret behind the proofs that hosts get. It follows the key for hosts, so every start derives the same."""
+
+    def __init__(self, path: Path, own: StationInfo, engine: Engine) -> None:
+        self._path = path
+        self._own = own
+        self._engine = engine
+        self._secret = self._derive()
+        engine.on_first_tick(self._apply)
+
+    def renew(self) -> None:
+        """Follow a new key. Earlier proofs matter only to earlier copies of the directory, which have the old key."""
+        self._secret = self._derive()
+        self._apply()
+
+    def _derive(self) -> bytes:
+        return f"{rotation.read_host_keys(self._path).secret} {self._own.slot} {self._own.generation}".encode()
+
+    def _apply(self) -> None:
+        self._engine.core.set_secret(self._secret)
+
+
 class KeyInstaller:
     """The switch of the running station to the keys in its directory."""
 
     def __init__(
-        self, *, local: LocalConfig, listeners: Listeners, dialer: Dialer, log: DeliveryLog, own_record: OwnRecord
+        self,
+        *,
+        local: LocalConfig,
+        listeners: Listeners,
+        dialer: Dialer,
+        log: DeliveryLog,
+        own_record: OwnRecord,
+        proofs: ProofSecret,
     ) -> None:
         self._local = local
         self._listeners = listeners
         self._dialer = dialer
         self._log = log
         self._own_record = own_record
+        self._proofs = proofs
 
     def install_station_keys(self) -> None:
         """Use the new keys for peer links and signatures."""
@@ -114,6 +146,7 @@ class KeyInstaller:
     def rotate_host_key(self) -> None:
         """Generate a new key for host connections, use it at once, and announce it."""
         rekey_router(self._listeners.hosts, rotation.rotate_hosts(self._local.path))
+        self._proofs.renew()
         self._own_record.invalidate()
 
 

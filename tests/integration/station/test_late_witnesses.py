@@ -65,6 +65,24 @@ def lone(tmp_path):
         yield group
 
 
+def test_a_proof_from_after_a_rotation_of_the_key_for_hosts_counts_after_a_restart(lone):
+    station = lone.station("s1")
+    station_command("keys", "rotate", station.directory, "--hosts")
+
+    def is_refreshed(name):
+        before = lone.credential(name).read_text()
+        station_command("hosts", "refresh", station.directory, lone.credential(name))
+        return lone.credential(name).read_text() != before
+
+    until(lambda: is_refreshed("ada"), "the new key is announced")
+    files = snapshot(station)
+    send(lone, "ada", "bob", [b"lost"])
+    revert(station, files)
+    station.start()
+    lone.agent("ada", wait=False)
+    assert_stops(station)
+
+
 @pytest.mark.parametrize("witness", ["ada", pytest.param("bob", marks=pytest.mark.long)])
 def test_a_host_stops_a_lone_station_that_has_refilled_its_log_and_restarted(lone, witness):
     station = lone.station("s1")

@@ -54,4 +54,14 @@ MUTANTS = (
         "A store that may have lost commits, and for which no peer can vouch, causes no gap.",
         Edit(GROUP, "Group.end_doubt", "", "self.is_store_in_doubt = False"),
     ),
+    Mutant(
+        "recipient_without_proof",
+        "A host that only receives gets no proof of it.",
+        Edit("middleware/custody/uplink.py", "Uplink._lacks_proof", "", "return False"),
+    ),
+    Mutant(
+        "unproven_position_trusted",
+        "A host goes on from a position that it was never sent, once the log has reached it.",
+        Edit("middleware/custody/handoff.py", "Handoff._fault", "record.channel is not None", "True"),
+    ),
 )

@@ -144,15 +144,16 @@ def test_a_new_device_of_an_expired_host_keeps_the_subscriptions_without_their_m
 
 
 @pytest.mark.rules("stateless_runs_inherit")
-def test_an_agent_without_a_state_inherits_only_from_one_with_a_state(net):
+def test_an_agent_without_a_state_passes_on_to_another_only_what_it_has_inherited(net):
     phone, _ = away_subscriber(net)
     reinstall(net, phone, 1, ephemeral=True)
     assert (listed(net, phone), phone.got) == (["t"], ["StateLost", "waiting"])
+    phone.subscribe("u")
     reinstall(net, phone, 1, ephemeral=True)
-    assert listed(net, phone) == []
+    assert listed(net, phone) == ["t"]
     phone.subscribe("u")
     reinstall(net, phone, 1)
-    assert listed(net, phone) == ["u"]
+    assert listed(net, phone) == ["t", "u"]
 
 
 def test_the_list_is_true_while_the_join_waits_for_its_second_copy(net):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.delivery_log import MEMBER, Logged
 from roamcast.middleware.model.host_frames import Msg
@@ -118,20 +119,23 @@ def test_a_reader_that_makes_progress_never_expires_however_far_behind_it_is(net
     assert (a.got, discarded(net)) == (list("01234"), [])
 
 
+@pytest.mark.parametrize("is_reinstalled", [False, True])
 @pytest.mark.rules("no_time_for_first_ack", **SHORT)
-def test_a_host_that_returns_at_the_last_moment_has_time_to_acknowledge(net):
+def test_a_host_that_returns_at_the_last_moment_has_time_to_acknowledge(net, is_reinstalled):
     w, a = net.attach(w=1, a=2)
     a.suspend()
     w.send(BODY, to="a")
     net.run(95 * SECOND)
     a.acknowledges = False
+    if is_reinstalled:
+        a.disk = AgentImage()
     a.boot(2)
     for _ in range(10):
         w.send("keeps the collections frequent", to="w")
         net.run(5 * SECOND)
     a.acknowledge()
     net.run(200 * SECOND)
-    assert (a.got, discarded(net)) == ([BODY], [])
+    assert (a.got[-1:], discarded(net)) == ([BODY], [])
 
 
 def test_the_log_of_an_expiry_covers_the_own_entries_that_await_their_second_copy(net):

@@ -85,6 +85,23 @@ def test_the_members_of_a_family_share_one_queue():
     assert net.cores[1].station.queues.bytes_in(POS) == size > 40_000
 
 
+def test_a_quota_names_the_holder_of_the_member_and_not_that_of_its_family():
+    net = Group(1, sender_backlog_max=10_000)
+    a, b, c, gone, napping = net.attach(a=1, b=1, c=1, gone=1, napping=1)
+    net.tick(1, lambda core: core.set_topics(Topics([Topic(POS, "pos.<host>")])))
+    gone.subscribe("pos.a")
+    napping.subscribe("pos.b")
+    napping.subscribe("pos.c")
+    gone.suspend()
+    napping.suspend()
+    for host, count in ((a, 9), (b, 6), (c, 6), (a, 1)):
+        for _ in range(count):
+            host.publish(KILOBYTE, f"pos.{host.name}")
+        net.run(COLLECTED)
+    assert full_queues(net) == [("topic pos.a", ["gone"], None)]
+    assert [net.cores[1].inspect().holders_of(topic) for topic in ("pos.a", "pos.b")] == [["gone"], []]
+
+
 def test_the_holders_are_the_stopped_readers_that_lack_half_of_the_queue():
     net = Group(1)
     w, gone, also_gone, napping, slow = net.attach(w=1, gone=1, also_gone=1, napping=1, slow=1)
