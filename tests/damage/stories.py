@@ -155,7 +155,8 @@ def _plant_rare_rows(stage: SteppedStage) -> None:
     """Write the rows that only an unfinished join or a long outage would leave."""
     engine = stage.stations[VICTIM].engine
     entries = engine.replicator.entries
-    draft = PutTopicDrafts((("topics/draft", entries["topics/rare"].value),))
+    parts = ("", "/send", "/receive")
+    draft = PutTopicDrafts(tuple((f"topics/draft{part}", entries[f"topics/rare{part}"].value) for part in parts))
     found = PutFound(entries["hosts/ada"], engine.wall())
     engine._store.commit([PutReservation(9, 9), PutUnexplained(UNREVIEWED), draft, found])
 

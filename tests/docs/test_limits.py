@@ -14,7 +14,9 @@ from roamcast.middleware.mobile_host import parking
 from roamcast.middleware.model.host_frames import LIVE_BYTES_MAX
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.peer_link.core import SKEW_MAX
+from roamcast.middleware.state import queue_room
 from roamcast.mss_station.config import cluster_syntax, topic_schema, topic_updates
+from roamcast.mss_station.config.profiles import STANDARD
 from roamcast.mss_station.config.settings import SETTINGS, Kind
 from roamcast.mss_station.monitoring import server
 from roamcast.mss_station.net import guard, hosts, live_queues
@@ -55,6 +57,7 @@ FIXED = {
     "Difference between a station's clock and its peers'": SKEW_MAX,
     "Parked events of one agent": parking.EVENTS_MAX,
     "Parked bytes of one agent": parking.BYTES_MAX,
+    "Size of one queue, relative to the room that is left on the disk": 100 * queue_room.REFUSED_FROM,
     "Used share of a station's disk": 100 - 100 // datadir.FREE_SHARE,
     "Body of a live message": LIVE_BYTES_MAX,
     "Live messages that wait for an agent's link": uplink_queue.LIVE_MESSAGES_MAX,
@@ -79,7 +82,8 @@ def in_code(limit: str, changed_with: str) -> object:
         return getattr(AgentSettings(), name[1])
     setting = SETTINGS[name[1]]
     assert changed_with.endswith("downwards") == (setting.most == setting.default), limit
-    return setting.default
+    of_new_group = {**STANDARD.settings, **STANDARD.for_new_groups}
+    return setting.read(of_new_group[name[1]]) if name[1] in of_new_group else setting.default
 
 
 def test_every_limit_has_the_value_of_the_code():
