@@ -58,7 +58,8 @@ def test_the_declarations(tmp_path: Path) -> None:
     """The one intended break is that the hooks take a whole `Client` in place of a `BasicClient`."""
     errors = breaking_changes(built(), tmp_path)
     of_hooks = r'"changed: roamcast\.use\w+\.arguments\.0\S* requires (\w+)"'
-    assert set(re.findall(of_hooks, errors)) == {"catchingUp", "discarded", "dismiss", "onBatch", "onUnsent", "unsent"}
+    added = {"catchingUp", "discarded", "dismiss", "onBatch", "onUnsent", "subscriptions", "unsent"}
+    assert set(re.findall(of_hooks, errors)) == added
     others = re.sub(rf"{of_hooks}( \| )?", "", errors).splitlines()
     assert set(others) == {"error TS2344: Type '' does not satisfy the constraint 'never'."}, others
 
