@@ -20,7 +20,7 @@ from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, en
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import HLC_LIMIT, StationState
-from roamcast.middleware.state.stream import acked_vector, is_change
+from roamcast.middleware.state.stream import acked_vector, is_change, pending_entries
 
 JOINS_MAX = 4
 """The limit on unconfirmed joins per host name, so that a host cannot fill the store with incarnations."""
@@ -65,7 +65,7 @@ class Arrival:
         if self._refuse(attempt, state):
             return Outcome.ANSWERED
         is_new = not station.is_current(attempt.host_id)
-        if is_new and self._had_losing_number(attempt):
+        if self._had_losing_number(attempt) if is_new else self._would_skip_reused_ids(attempt):
             self.reset(attempt)
             return Outcome.ANSWERED
         delivered = station.registry.delivered.get(attempt.host_id, 0)
@@ -137,6 +137,22 @@ class Arrival:
             return False
         attempt.is_number_checked = True
         return self.sessions.nameless.has_incarnation(attempt.hello.incarnation)
+
+    def _would_skip_reused_ids(self, attempt: Attempt) -> bool:
+        """Return whether the host's token is from a lost history, and covers the id of a message that waits for it.
+
+        Suppose that bob receives the entries 5 to 9 from a lone station, which is then rolled back, gives those ids to
+        new messages for bob, and is recovered. With his token, bob would skip them. A new incarnation gets them all.
+        """
+        station, hello = self.station, attempt.hello
+        if hello.token is None or hello.last >= station.view.restored:
+            return False
+        runs = station.table.timeline.runs(hello.last)
+        if not (runs and runs[-1].id in station.view.lossy):
+            return False
+        first = next(pending_entries(station, Record(attempt.host_id, 0), 0), None)
+        is_covered = first is not None and first[1].n <= entry(hello.token.given, first[1].slot)
+        return is_covered and self.sessions.evidence.names_lost_history(hello.last, hello.proof)
 
     def reset(self, attempt: Attempt) -> None:
         """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""

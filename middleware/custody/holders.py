@@ -58,8 +58,8 @@ class FullQueues:
         for queue, holders in self._holders.items():
             if holders != before.get(queue):
                 report = self._report(queue)
-                fields = {key: report[key] for key in ("queue", "bytes", "station", "command") if report[key]}
-                fields |= {"hosts": ",".join(report["hosts"])} if holders.hosts else {}
+                report["hosts"] = ",".join(report["hosts"])
+                fields = {key: report[key] for key in ("queue", "bytes", "station", "hosts", "command") if report[key]}
                 self._station.notice("warning", "queue-full", **fields)
 
     def _middle(self, queue: int) -> BacklogEntry | None:

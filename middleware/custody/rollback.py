@@ -88,7 +88,7 @@ class RollbackEvidence:
         if not self._key or not compare_digest(mac, self._mac(host, content)):
             return None
         position, run, slot, n, number = (int.from_bytes(content[field]) for field in FIELDS)
-        if (end := self._end_of(run)) is None:
+        if (end := self._end_of(run, self._station.own)) is None:
             return "proof of a run"
         if position > end:
             return "proof of log entries"
@@ -97,11 +97,23 @@ class RollbackEvidence:
         binding, accepted = self._progress(host)
         return "proof of receipts" if binding in ((slot, n), UNBOUND) and number > accepted else None
 
-    def _end_of(self, id: int) -> int | None:
-        """Return the end of the log at the end of the run `id`, or None if this store has had no such run."""
+    def names_lost_history(self, slot: int, proof: bytes) -> bool:
+        """Return whether a host says that it has seen a history of `slot` which this restored station lacks.
+
+        The proof's key has gone with the old station, so the answer may only affect that host.
+        """
+        position, run, *_ = (int.from_bytes(proof[:-MAC_BYTES][field]) for field in FIELDS)
+        end = self._end_of(run, slot)
+        return end is None or position > end
+
+    def _end_of(self, id: int, slot: int) -> int | None:
+        """Return the end of the log at the end of the run `id`, or None if this store has had no such run.
+
+        `slot` is this station's, or that of the station whose store it continues.
+        """
         station = self._station
-        end = station.table.last_position
-        for run in reversed(station.table.timeline.runs(station.own)):
+        runs, end = station.table.timeline.runs, station.table.last_position
+        for run in reversed(runs(slot) if slot == station.own else (*runs(slot), *runs(station.own))):
             if run.id == id:
                 return end
             end = run.position

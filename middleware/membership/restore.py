@@ -34,16 +34,20 @@ def numbers_skipped(wall: int) -> int:
     return min(max(0, (wall - NUMBERS_SINCE) * NUMBERS_PER_SECOND // SECOND), NUMBERS_SKIPPED_MAX)
 
 
-def restore_writes(image: DurableState, slot: int, wall: int) -> list[Write]:
+def restore_writes(image: DurableState, slot: int, wall: int, *, reused: int = 0) -> list[Write]:
     """Return the writes that make `image` the state of a lone station in the new slot `slot`.
 
     Hosts may name any lower slot, also one that was assigned after the copy was made, so all of them become members.
     The core makes their removal final when it starts. Custody records are dropped, because hosts name later sessions.
+
+    `reused` is the copy's slot if it has run after a rollback, and so has given old ids to new messages. Its last run
+    then becomes `View.lossy`, by which `Arrival` knows to distrust the tokens from the lost history.
     """
     final = {} if image.view is None else image.view.final
     released = frozenset() if image.view is None else image.view.released
     closed = {other: final[other].successor if other in final else 0 for other in range(1, slot)}
-    view = View(tuple(range(1, slot + 1)), closed, final, released, restored=slot)
+    lossy = tuple(run.id for run in image.runs if run.slot == reused)[-1:]
+    view = View(tuple(range(1, slot + 1)), closed, final, released, restored=slot, lossy=lossy)
     skipped = numbers_skipped(wall)
     return [
         *(DropRecord(key) for key in image.records),

@@ -3,9 +3,9 @@
 A queue may grow until it is about as large as the room that is left. A flood thus takes less than half of the disk, a
 second flood less than half of the rest, and small queues stay open. Nothing is discarded to make room.
 
-Only the backlog causes a refusal, because entries in the message table may have been received already. If those put a
-queue over its share, the sender waits until a collection has deleted or moved them. Refusals begin at `REFUSED_FROM` of
-the share, so that a queue at its limit does not make a sender wait again for each message that it accepts.
+Entries in the message table may have been received already. If they put a queue over its share, the sender therefore
+waits until a collection has deleted or moved them, unless the queue's older entries are known to be unread. The backlog
+alone causes refusals from `REFUSED_FROM` of the share, so that a queue at its limit does not keep making a sender wait.
 """
 
 from __future__ import annotations
@@ -47,11 +47,13 @@ class QueueRoom:
 
     def is_too_large(self, audience: int) -> bool:
         """Return whether new messages for `audience` must be refused."""
-        return self._station.queues.bytes_in(queue_of(audience)) > max(QUEUE_BYTES_MIN, REFUSED_FROM * self.lasting)
+        queues = self._station.queues
+        if queues.bytes_in(queue_of(audience)) > max(QUEUE_BYTES_MIN, REFUSED_FROM * self.lasting):
+            return True
+        return queues.is_unread(audience) and self.is_tight() and self.is_over_share(audience)
 
-    def must_wait(self, audience: int) -> bool:
-        """Return whether a new message for `audience` must wait for a collection."""
+    def is_over_share(self, audience: int) -> bool:
+        """Return whether the queue, with its entries in the message table, is larger than the room that is left."""
         table, queues, queue = self._station.table, self._station.queues, queue_of(audience)
         size = queues.bytes_in(queue) + table.sums.by_queue.get(queue, 0)
-        room = self.capacity - footprint(table.bytes_total, queues.bytes)
-        return size > max(QUEUE_BYTES_MIN, room) and not self.is_too_large(audience)
+        return size > max(QUEUE_BYTES_MIN, self.capacity - footprint(table.bytes_total, queues.bytes))

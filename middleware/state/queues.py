@@ -133,6 +133,10 @@ class Queues:
         """Return the same as `bytes_of` for the refusals of the host's messages."""
         return 0 if self._senders is None else self._senders.refusals.get(host, 0)
 
+    def is_unread(self, audience: int) -> bool:
+        """Return whether a host is known to lack the first entry of an audience, and so the later ones too."""
+        return audience in self.queues and bool(self.queues[audience].is_unread)
+
     def bytes_in(self, audience: int) -> int:
         """Return the payload size of the entries of an audience or a wildcard."""
         if (queue := self.queues.get(audience)) is not None:

@@ -149,7 +149,7 @@ class Quotas:
                     return DISK_ROOM
             if self.room.is_too_large(audience):
                 return None  # the message is refused
-            if self.room.must_wait(audience):
+            if self.room.is_over_share(audience):
                 return DISK_ROOM
         limit = self._settings.sender_backlog_max
         if not limit or self._is_exempt(host):
@@ -235,8 +235,8 @@ class Quotas:
             return None
         waiting, total = self._backlog.unread(host, audience), self.station.queues.bytes_of(host)
         text = (
-            f"over quota: {waiting} bytes of this sender are undelivered in this queue and {total} in all, so {size} "
-            f"more would exceed its share of {limit}"
+            f"over quota: at least {waiting} bytes of this sender are undelivered in this queue and {total} in all, "
+            f"and {size} more would exceed its share of {limit}"
         )
         return Refusal("sender-backlog-max", text)
 

@@ -3,15 +3,17 @@
 The quota holds for each queue, and twice the quota for all queues together. A queue may take only as much as the sender
 has left of that total, so one whose reader has gone for good never stops the sender's other messages.
 
-Only unread messages in the backlog cause a refusal. Two other kinds make a sender wait instead:
+Only messages that are known to be unread cause a refusal. Two other kinds make a sender wait instead:
 
-- Entries in the message table may have been received already. They count until a collection deletes or moves them.
+- Entries in the message table may have been received already, unless their queue is behind. They count until a
+  collection deletes or moves them.
 - While a station is down, the others keep even the messages that have been received. Those count only against a share
   of the disk, so that an outage stops no ordinary sender, and a flood still cannot fill the disk.
 """
 
 from __future__ import annotations
 
+from roamcast.middleware.model.backlog import queue_of
 from roamcast.middleware.state.queue_room import QueueRoom
 from roamcast.middleware.state.station import StationState
 
@@ -29,13 +31,16 @@ class SenderBacklog:
     def unread(self, host: int, audience: int) -> int:
         """Return the size of the host's messages that are known to be unread in the queue of `audience`."""
         queues = self._station.queues
-        size = queues.sums_of(host).get(audience, 0)
-        return size if size and queues.queues[audience].is_unread else 0
+        return queues.sums_of(host).get(audience, 0) if queues.is_unread(audience) else 0
 
     def refuses(self, host: int, audience: int, size: int) -> bool:
         """Return whether a message of `size` bytes for `audience` must be refused."""
-        limit = self._station.settings.sender_backlog_max
-        if self._station.queues.bytes_of(host) + size <= limit:
+        station = self._station
+        limit = station.settings.sender_backlog_max
+        if station.queues.is_unread(audience):  # then so are its entries in the table, which need not be waited for
+            sums = station.table.sums
+            size += min(sums.by_sender.get(host, 0), sums.by_queue.get(queue_of(audience), 0))
+        if station.queues.bytes_of(host) + size <= limit:
             return False
         return self._charge(host, audience) + 2 * size > 2 * limit
 

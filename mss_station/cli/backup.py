@@ -201,8 +201,8 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
     if result.alone:
         source = (
             "It continues alone from the old state, and tells every host that it may have missed messages.\n"
-            "Repeat the changes made since, and take a new backup. Revocations, rekeys and erasures need repeating "
-            "only if this directory had no record of them; check `mss-station hosts list`.\n"
+            "Repeat the changes made since, and take a new backup. Revocations, rekeys and erasures of hosts "
+            "need repeating only if this directory had no record of them; check `mss-station hosts list`.\n"
             "Do not start it if stations have joined since and still run; repeat the command with --token instead.\n"
             f"If the group has had a station in slot {station.slot} before, repeat the command with a higher --slot."
         )

@@ -374,7 +374,7 @@ def list_waiting(options: argparse.Namespace) -> str:
 def expire(options: argparse.Namespace) -> str:
     """Expire the named hosts, or those that hold a full queue."""
     if bool(options.names) + (options.topic is not None) + options.broadcasts != 1:
-        raise UsageError("give the names of hosts, or --topic, or --broadcasts; nothing was discarded")
+        raise UsageError("give either the names of hosts, or --topic, or --broadcasts; nothing was discarded")
     hosts = Admin(options.dir).hosts
     names = list(dict.fromkeys(options.names or hosts.holders(options.topic)))
     if not options.dry_run:

@@ -48,7 +48,7 @@ from roamcast.mss_station.store import (
 )
 from roamcast.mss_station.store.copying import copy_store, reassign_store
 from roamcast.mss_station.system.files import StationInfo, read_station
-from roamcast.mss_station.system.markers import quoted, rollback_reason
+from roamcast.mss_station.system.markers import HOLDS_BACKUP, quoted, rollback_reason
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.limits import SLOT_MAX
@@ -294,8 +294,9 @@ def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: Stati
     shutil.rmtree(scratch, ignore_errors=True)
     scratch.mkdir(mode=0o700)
     copy_store(source, scratch)
+    has_run = not (rollback_reason(source) or HOLDS_BACKUP).startswith(HOLDS_BACKUP)
     with Store.open(scratch, StationIdentity(old.id, old.slot, old.generation)) as store:
-        store.commit(_writes(directory, store, old, new, wall))
+        store.commit(_writes(directory, store, old, new, wall, has_run))
     reassign_store(scratch, StationIdentity(new.id, new.slot, new.generation))
     os.replace(scratch / STORE_NAME, directory / STORE_NAME)
     sync_folder(directory)
@@ -303,7 +304,9 @@ def _fill(directory: Path, source: Path, old: StationInfo, wall: int, new: Stati
     write_peers(directory, [])
 
 
-def _writes(directory: Path, store: Store, old: StationInfo, new: StationInfo, wall: int) -> list[StoreWrite]:
+def _writes(
+    directory: Path, store: Store, old: StationInfo, new: StationInfo, wall: int, has_run: bool
+) -> list[StoreWrite]:
     """Return the writes that add the new station, report all others and their mail as lost, and repeat withdrawals."""
     image = store.load()
     entries = image.lan.entries
@@ -312,7 +315,7 @@ def _writes(directory: Path, store: Store, old: StationInfo, new: StationInfo, w
         for record in ConfigRegistry(old, entries).members()
         if record.state not in schema.ENDED
     ]
-    writes: list[StoreWrite] = [*restore_writes(image, new.slot, wall)]
+    writes: list[StoreWrite] = [*restore_writes(image, new.slot, wall, reused=old.slot if has_run else 0)]
     values = withdrawals.missing(directory, entries)
     for record in (*records, wanted_record(directory, new, None)):
         before = entries.get(key := schema.station_key(record.id))

@@ -21,6 +21,7 @@ from roamcast.mss_station.setup.recovery import Recovery
 from roamcast.mss_station.setup.repair import close_old_log, lock_for_repair
 from roamcast.mss_station.system.files import STATION_FILE, read_station, replace_file
 from roamcast.mss_station.system.markers import (
+    HOLDS_BACKUP,
     PEERS_FILE,
     ROLLBACK_MARKER,
     STORE_MARKERS,
@@ -76,7 +77,7 @@ def unpack(file: Path, directory: Path, choices: Recovery, wall: int) -> tuple[B
                 close_old_log(directory, old)
         former = directory / datetime.fromtimestamp(wall / SECOND, UTC).strftime(f"{REPLACED}%Y%m%dT%H%M%S.%fZ")
         _set_aside(directory, former.name)
-        reason = f"it holds the backup of {info.time}; finish the restore with: {command_for('recover', directory)}"
+        reason = f"{HOLDS_BACKUP} of {info.time}; finish the restore with: {command_for('recover', directory)}"
         replace_file(directory / ROLLBACK_MARKER, reason + "\n")
         for name in FILES:  # station.toml is last, so the directory is no station before it is complete
             if (staging / name).exists():

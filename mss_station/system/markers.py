@@ -14,6 +14,8 @@ JOINING_FILE: Final = "joining.toml"
 ROLLBACK_MARKER: Final = "went-back"
 DAMAGE_MARKER: Final = "damaged"
 DOUBT_MARKER: Final = "in-doubt"
+HOLDS_BACKUP: Final = "it holds the backup"
+"""The start of the rollback marker that a restore writes. Any other shows that the old copy has been running."""
 STORE_MARKERS: Final = (ROLLBACK_MARKER, DAMAGE_MARKER, DOUBT_MARKER)
 """The markers that describe a store, and are set aside with it."""
 

@@ -87,7 +87,8 @@ class Metrics:
         fields = " ".join(f"{key}={value}"[:FIELD_CHARS_MAX] for key, value in effect.fields.items())
         text, named = fields, effect.fields
         if grant is not None:
-            text, named = f"{fields}; to grant the right: {grant}", {**named, "grant": grant}
+            text = f"{fields}; to grant it for every recipient or topic that the setting covers: {grant}"
+            named = {**named, "grant": grant}
         self.line(LEVELS[effect.level], effect.event, text, fields, named)
 
     def line(

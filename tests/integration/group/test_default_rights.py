@@ -21,7 +21,7 @@ def outcome(receipt) -> tuple[str, str]:
 
 
 def logged_grant(station, setting: str) -> list[str]:
-    pattern = rf"sender-refused: host=phone setting={re.escape(setting)}; to grant the right: mss-station (.*)"
+    pattern = rf"sender-refused: host=phone setting={re.escape(setting)}; to grant it .*?: mss-station (.*)"
     until(lambda: re.search(pattern, station.output()), f"the log has a grant for {setting}")
     return shlex.split(re.search(pattern, station.output())[1])
 

@@ -132,8 +132,8 @@ def test_a_discarded_backlog_is_logged_with_its_host(
 @pytest.mark.parametrize(
     ("arguments", "error"),
     [
-        ([], "give the names of hosts, or --topic, or --broadcasts"),
-        (["bob", "--broadcasts"], "give the names of hosts, or --topic, or --broadcasts"),
+        ([], "give either the names of hosts, or --topic, or --broadcasts"),
+        (["bob", "--broadcasts"], "give either the names of hosts, or --topic, or --broadcasts"),
         (["bob", "stranger"], "stranger"),
         (["--topic", "unknown"], "no host holds a full queue of the topic 'unknown'"),
         (["--broadcasts"], "no host holds a full queue of the broadcasts"),

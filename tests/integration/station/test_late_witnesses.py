@@ -9,7 +9,7 @@ import time
 import pytest
 
 from examples.support.commands import station_command
-from roamcast.mh_agent import Discontinuity, Message
+from roamcast.mh_agent import Discontinuity, Message, StateLost
 from roamcast.mss_station.runtime.pauses import FREEZE_MIN
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.testing import LocalGroup
@@ -63,6 +63,23 @@ def lone(tmp_path):
         for name in ("ada", "bob", "cy"):
             group.agent(name).close()
         yield group
+
+
+def test_after_the_recovery_a_witness_gets_the_messages_that_have_the_ids_which_it_knows(lone):
+    station = lone.station("s1")
+    files = snapshot(station)
+    station.restart()
+    send(lone, "ada", "bob", [b"lost"] * 7 + [b"last"])
+    with lone.agent("bob") as bob:
+        receive_through(bob, b"last")
+    revert(station, files)
+    station.start()
+    send(lone, "cy", "bob", REFILL)
+    with lone.agent("ada", wait=False):
+        assert_stops(station)
+    station_command("recover", station.directory)
+    station.start()
+    assert receive_through(lone.agent("bob"), REFILL[-1]) == [StateLost, Discontinuity, *REFILL]
 
 
 def test_a_proof_from_after_a_rotation_of_the_key_for_hosts_counts_after_a_restart(lone):

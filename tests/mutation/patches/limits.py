@@ -16,14 +16,14 @@ MUTANTS = (
         Edit(
             ROOM,
             "QueueRoom.is_too_large",
-            "self._station.queues.bytes_in(queue_of(audience))",
+            "queues.bytes_in(queue_of(audience))",
             "4 * self._station.table.bytes_total",
         ),
     ),
     Mutant(
         "read_counts_as_unread",
         "What the stations keep for one that is down uses up the sender's quota.",
-        Edit(SENDER, "SenderBacklog.unread", "queues.queues[audience].is_unread", "True"),
+        Edit(SENDER, "SenderBacklog.unread", "queues.is_unread(audience)", "True"),
     ),
     Mutant(
         "outage_unbounded",

@@ -122,7 +122,7 @@ class Deployment:
     def restore_station(self, old: ClusterStationNode) -> None:
         """Start a lone station in the next slot, which continues from the disk of `old`."""
         state = old.disk.load()
-        state.apply(tuple(restore_writes(state, old.slot + 1, WALL_ZERO + self.world.now)))
+        state.apply(tuple(restore_writes(state, old.slot + 1, WALL_ZERO + self.world.now, reused=old.slot)))
         node = self._make_station(old.slot + 1, (), state)
         node.known = old.known
         self.permissions.initialise(node)

@@ -57,7 +57,7 @@ def draw_rollback(seed: int, overrides: Mapping[str, Any] | None = None) -> Roll
         "has_witness": stations > 2 and source.chance("has_witness", 0.7),
         "keeps_run": stations == 1 and source.chance("keeps_run", 0.3),
     }
-    unused = ("late_hosts", "wipes_count", "leaves_count", "naps_count", "expiry", "unknown")
+    unused = ("late_hosts", "wipes_count", "leaves_count", "naps_count", "expiry", "expiries_count", "unknown")
     return source.build(drawn | dict.fromkeys(unused, 0))
 
 

@@ -42,9 +42,10 @@ def test_a_flood_is_refused_before_it_takes_half_of_the_disk(net, kind, name):
     bob.subscribe()
     bob.suspend()
     ada.send("important", "bob")
-    for _ in range(80):
-        w.publish(KILOBYTE) if kind == "topic" else w.send(KILOBYTE, "bob" if kind == "direct" else None)
-    run_within_capacity(net, 4 * COLLECTED)
+    for count in (50, *[5] * 6):
+        for _ in range(count):
+            w.publish(KILOBYTE) if kind == "topic" else w.send(KILOBYTE, "bob" if kind == "direct" else None)
+        run_within_capacity(net, COLLECTED)
     stored = outcomes(w)["stored"]
     assert 40 <= stored <= 48 and outcomes(w)["refused"] == 80 - stored
     assert all(full_queues(net, slot) == [(name, ["bob"], None)] for slot in net.slots)
@@ -55,6 +56,24 @@ def test_a_flood_is_refused_before_it_takes_half_of_the_disk(net, kind, name):
     net.run(COLLECTED)
     w.send("open again", "bob")
     assert bob.got[-1] == "open again" and not full_queues(net)
+
+
+@pytest.mark.parametrize("limit", ["disk", "quota"])
+def test_an_abandoned_subscriber_never_delays_the_other_messages_of_a_publisher(limit):
+    net = Group(1, sender_backlog_max=40_000 if limit == "quota" else 0)
+    w, gone, backend = net.attach(w=1, gone=1, backend=1)
+    if limit == "disk":
+        set_capacity(net, CAPACITY)
+    gone.subscribe()
+    gone.suspend()
+    for body in numbered(150):
+        w.publish(KILOBYTE)
+        w.send(body, "backend")
+        assert backend.got[-1] == body
+        net.run(SECOND)
+    assert 35_000 < net.cores[1].station.queues.bytes_in(7) < 50_000 and full_queues(net) == [
+        ("topic t", ["gone"], None)
+    ]
 
 
 @pytest.mark.rules("recent_refused")
