@@ -231,8 +231,8 @@ def _open(options: argparse.Namespace, **arguments: Any) -> Agent:
         with contextlib.suppress(AgentEnded):  # the command's first call reports it
             agent.rejoin()
     elif options.command == "send":  # a refused command must leave no message for the next one to send
-        started = time.monotonic()
-        agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), options.timeout)
+        started, patience = time.monotonic(), min(options.timeout, options.ttl or options.timeout)
+        agent.wait_for(lambda: agent.status["state"] in ("open", "ended"), patience)
         options.timeout = max(0.0, options.timeout - (time.monotonic() - started))
     return agent
 
