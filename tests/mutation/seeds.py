@@ -107,7 +107,7 @@ KILLS = (
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
     Kill("disk:PutRow", "mixed", 2, "false rollback", NO_FAMILY),
     Kill("late:PutRow", "mixed", 15, "false rollback", NO_FAMILY),
-    Kill("unknown_run_accepted", "rollback", 6, "silent loss", {}),
+    Kill("unknown_run_accepted", "rollback", 19, "silent loss", {}),
     Kill("receipts_unproven", "rollback", 27, "silent loss", {}),
     Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
     Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
@@ -116,7 +116,7 @@ KILLS = (
     Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "false rollback", {**NO_FAMILY, "crashes_count": 10}),
-    Kill("split:PutRecord", "upgrade", 56, "no quiescence", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("split:PutRecord", "upgrade", 89, "no quiescence", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
     Kill("agent-disk:Queued", "mixed", 19, "order", NO_FAMILY),
     Kill("agent-late:Queued", "mixed", 19, "order", NO_FAMILY),
@@ -147,7 +147,7 @@ KILLS = (
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
     Kill("no_taken", "group", 1, "false rollback", {**LOSSES, "wired_loss": 0.0}),
     Kill("no_copies", "group", 21, "acknowledged and lost", {**FOUR_STATIONS, "lost_count": 1, "copies": 2}),
-    Kill("no_shift", "upgrade", 21, "order", {**DRAINS, **TOKENLESS}),
+    Kill("no_shift", "upgrade", 21, "state lost", {**DRAINS, **TOKENLESS}),
     # Views, snapshots and records in handover are durable.
     Kill("disk:PutView", "group", 2, "not quiet", NO_FAMILY),
     Kill("disk:PutStreams", "group", 29, "false rollback", NO_FAMILY),
@@ -156,7 +156,7 @@ KILLS = (
     Kill("own_for_all", "composite", 1, "not stable"),
     Kill("stable_for_all", "composite", 1, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
-    Kill("any_mark", "composite", 60, "not known stable"),
+    Kill("any_mark", "composite", 60, "not stable"),
     # Live messages among durable ones.
     Kill("live_floor", "mixed-live", 6, "live order", NO_FAMILY),
     Kill("live_front", "mixed-live", 6, "live order", NO_FAMILY),

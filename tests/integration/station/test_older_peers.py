@@ -33,6 +33,8 @@ REFUSAL = encode_peer(Refusal("version", "'s2' uses station link 2.4 and 's1' us
 
 def give_format_9(directory: Path) -> None:
     with closing(connect(directory / STORE_NAME, "rw")) as connection:
+        connection.execute("DROP TABLE run")
+        connection.execute("DELETE FROM row_count WHERE name = 'run'")
         change_own(connection, schema_checksum=schema_checksum(connection, 9))
         connection.execute("PRAGMA user_version = 9")
 

@@ -57,6 +57,7 @@ def project(tmp_path_factory):
 def group():
     with LocalGroup(1, relay=True, proxies=False) as group:
         group.admin.settings.set("relays", [group.relay.url])
+        group.admin.settings.set("may-broadcast", "@trusted @web")
         yield group
 
 
