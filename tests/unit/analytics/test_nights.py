@@ -154,7 +154,7 @@ def test_deliveries_and_latencies_of_all_nights_add_up(tmp_path: Path) -> None:
 
 
 def test_a_late_segment_opens_its_day_again(tmp_path: Path) -> None:
-    simulation, _ = simulated.run("mixed", 7, skew=0)
+    simulation, _ = simulated.run("mixed", 7, skew=0, wipes_count=0)
     segments = simulated.stretched(simulation, 3)
     late = next(s for s in segments if s.station == 1 and s.header["seq"] == 2)
     separate = nights([s for s in segments if s is not late], tmp_path, 3)
