@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from roamcast.middleware.membership.drain import RECORDS_AT_ONCE
-from roamcast.middleware.model.host_frames import Ask, Msg, Wait, Welcome
+from roamcast.middleware.model.host_frames import Ask, Msg, Reset, Wait, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Adopt, Adopted, AdoptPart, HandoffNack, HandoffReq, State
 from tests.unit.middleware.delivery.stored import kept
@@ -135,7 +135,7 @@ def test_messages_sent_while_a_record_is_held_are_kept(asleep, in_flight):
     assert (kept(net), net.disks[2].items) == (0, {})
 
 
-@pytest.mark.parametrize(("mutants", "again"), [((), [b"three"]), (("no_shift",), [])])
+@pytest.mark.parametrize(("mutants", "again"), [((), [b"three"]), (("no_shift",), None)])
 def test_positions_of_the_retired_station_are_translated(make_net, mutants, again):
     net = make_net(1, 2, mutants=mutants, tokenless="a")
     a, w = net.enrol("a"), net.enrol("w", home=2)
@@ -147,9 +147,9 @@ def test_positions_of_the_retired_station_are_translated(make_net, mutants, agai
     net.run(20 * SECOND)
     net.hand_over(1, 2)
     net.end(1, 2)
-    a.attach(2)
+    a.hello(2)
     net.deliver()
-    assert a.entries() == again
+    assert (None if a.frames(Reset) else a.entries()) == again
 
 
 def test_a_host_that_is_gone_meanwhile_is_not_activated(asleep):
