@@ -1,4 +1,4 @@
-"""Who holds the queues for which a station refuses messages, so that an operator can free them."""
+"""The search for the hosts and stations that hold a full queue, so that an operator can free it."""
 
 from __future__ import annotations
 

@@ -169,7 +169,7 @@ class Sessions:
     def announce_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, because the messages for its other number `number` were discarded."""
         station = self.station
-        station.superseded[name] = tuple(sorted({*station.superseded.get(name, ()), number}))
+        self._add_loss(name, number)
         for session in list(self.downlink.sessions_of(station.numbers.get(name, 0))):
             if session.record.lossy != self._losses(session.host_id.number):
                 self.end(session.record, NoSession(), "another enrolment of the host had messages")
@@ -185,9 +185,13 @@ class Sessions:
         station.notice("alarm", "host-knows-more", host=host, c=claim)
         if not station.linked or self.downlink.sessions_of(host):
             return False
-        name, run = station.name_of(host), station.table.timeline.runs(station.own)[-1].id
-        station.superseded[name] = tuple(sorted({*station.superseded.get(name, ()), run}))
+        self._add_loss(station.name_of(host), station.table.timeline.runs(station.own)[-1].id)
         return True
+
+    def _add_loss(self, name: str, cause: int) -> None:
+        """Extend the `_losses` of the host `name`."""
+        superseded = self.station.superseded
+        superseded[name] = tuple(sorted({*superseded.get(name, ()), cause}))
 
     def _lacks_loss_notice(self, record: Record) -> bool:
         """Return whether the session's WELCOME must report a gap for a loss. The host keeps its backlog."""

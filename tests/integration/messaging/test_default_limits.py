@@ -1,4 +1,4 @@
-"""What applications see of the default limits: photos pass, and a flood costs nobody a stored message."""
+"""The default limits between real applications: photos pass, and a flood costs nobody a stored message."""
 
 from __future__ import annotations
 
