@@ -1,7 +1,7 @@
 /** The work that the agent does on the JavaScript thread. It needs no Node, so it also runs in Hermes. */
 
 import { openAgent, type Primitives } from "../src/index.js";
-import { decodePortably, decodeText, encodePortably, encodeText } from "../src/wire/bytes.js";
+import { decodeText, encodeText } from "../src/wire/bytes.js";
 import { CurveClient, cipher } from "../src/wire/curve.js";
 import { primitivesOf } from "../src/wire/primitives.js";
 import { filled, HOST_KEYS, STATION_KEYS } from "../test/recording.js";
@@ -41,9 +41,7 @@ export async function measure(crypto?: Primitives): Promise<Record<string, numbe
     "Encrypt 100 B": () => box.encrypt(bytes.subarray(0, 100)),
     "Encrypt 100 kB": () => box.encrypt(bytes),
     "Encode 100 kB of JSON": () => encodeText(text),
-    "The same without `TextEncoder`": () => encodePortably(text),
     "Decode 100 kB of JSON": () => decodeText(bytes),
-    "The same without `TextDecoder`": () => decodePortably(bytes),
   };
   for (const [name, work] of Object.entries(cases)) results[name] = await time(work);
   return { ...results, ...(await measureKeys(crypto)) };

@@ -18,6 +18,10 @@ const { outputFiles } = await build({
   entryPoints: ["src/*.ts"],
   platform: "node",
   external,
+  // jsdom has no TextDecoder, which the library's variant for Node needs. A TextEncoder that is added there returns
+  // arrays of another realm, which the library refuses.
+  alias: { "@exodus/bytes/utf8.js": "./node_modules/@exodus/bytes/utf8.js" },
+  define: { "globalThis.TextEncoder": "undefined" },
   splitting: true,
   outdir: "dist/cjs",
   write: false,

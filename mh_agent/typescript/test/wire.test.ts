@@ -1,16 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DecodeError } from "../src/errors.js";
-import {
-  base64url,
-  concat,
-  crc32,
-  decodePortably,
-  decodeText,
-  encodePortably,
-  encodeText,
-  latin1,
-} from "../src/wire/bytes.js";
+import { base64url, concat, crc32, decodeText, encodeText, latin1 } from "../src/wire/bytes.js";
 import { decode, encode } from "../src/wire/cbor.js";
 import { decodeDown } from "../src/wire/decode.js";
 import { encodeUp } from "../src/wire/encode.js";
@@ -197,15 +188,4 @@ test("nothing is sealed before WELCOME or after a failure", () => {
   assert.throws(() => client.feed(concat([READY, message(3)]), () => {}), DecodeError);
   assert.throws(() => client.seal(filled(1, 0)));
   assert.throws(() => client.feed(message(2), () => {}), DecodeError);
-});
-
-test("long texts are the same with and without the platform's codecs, also across a chunk's end", () => {
-  for (const tail of ["plain", "😀雪é\ud800\ufeff"]) {
-    for (let size = 4090; size < 4097; size++) {
-      const text = "x".repeat(size) + tail;
-      const bytes = encodeText(text);
-      assert.deepEqual(encodePortably(text), bytes);
-      for (const part of [bytes, bytes.subarray(0, -1)]) assert.equal(decodePortably(part), decodeText(part));
-    }
-  }
 });

@@ -14,7 +14,7 @@ from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
 from tests.typescript import PACKAGE, built, npm
 
-BUNDLE_BYTES_MAX = 74_499
+BUNDLE_BYTES_MAX = 76_499
 IN_NODE = """
 import { readFileSync } from "node:fs";
 import { open } from "roamcast/node";
@@ -46,6 +46,15 @@ test.each(["roamcast/browser", "roamcast/react-native"])("%s works", (entry) => 
   const client = require(entry).createClient({ user: "雪".repeat(99), enrol() {}, openDatabase() {}, appState });
   expect(client.status.state).toBe("starting");
   expect(require("roamcast/react").useStatus).toBeDefined();
+});
+test("a state is read again", async () => {
+  const credential = require("node:fs").readFileSync("demo/ada.toml", "utf8");
+  for (const outbox of [0, 1]) {
+    const agent = await require("roamcast/node").open(credential, { state: `${__filename}.state`, suspended: true });
+    expect(agent.status.outbox).toBe(outbox);
+    await agent.send("bob", "雪");
+    await agent.close();
+  }
 });
 const appState = { currentState: "active", addEventListener: () => ({ remove() {} }) };
 """
@@ -115,8 +124,11 @@ def test_jest_runs_the_test_in_the_manual_and_loads_the_package_under_jsdom(appl
     guide = (PACKAGE.parents[1] / "docs/applications/testing.md").read_text()
     [code] = re.findall(r"```js.*?\n(.*?)```", guide, re.DOTALL)
     (tmp_path / "mail.test.js").write_text(code)
-    for name in ("node", "jsdom"):
-        (tmp_path / f"{name}.test.js").write_text(f"/** @jest-environment {name} */{IN_JEST}", encoding="utf-8")
+    # Projects often add Node's codecs to jsdom, because other libraries need them.
+    with_codecs = 'for (const name of ["TextEncoder", "TextDecoder"]) globalThis[name] = require("node:util")[name];'
+    for index, (name, setup) in enumerate([("node", ""), ("jsdom", ""), ("jsdom", with_codecs)]):
+        text = f"/** @jest-environment {name} */\n{setup}{IN_JEST}"
+        (tmp_path / f"{index}.test.js").write_text(text, encoding="utf-8")
     (tmp_path / "package.json").write_text("{}")
     packages = ["jest@30", "jest-environment-jsdom@30", "react", *application.glob("*.tgz")]
     npm("install", "--prefer-offline", "--no-audit", "--ignore-scripts", *packages, cwd=tmp_path)
@@ -124,7 +136,7 @@ def test_jest_runs_the_test_in_the_manual_and_loads_the_package_under_jsdom(appl
     with LocalGroup(1, relay=True) as group:
         for name in ("ada", "bob"):
             shutil.copy(group.credential(name), tmp_path / f"demo/{name}.toml")
-        assert "5 passed" in run("node_modules/.bin/jest", "--runInBand", "--no-cache", cwd=tmp_path)
+        assert "10 passed" in run("node_modules/.bin/jest", "--runInBand", "--no-cache", cwd=tmp_path)
 
 
 def test_the_package_works_in_a_vite_project_and_a_frozen_page_hands_its_state_over(application, group, tmp_path):

@@ -17,6 +17,10 @@ export function runInHermes(module) {
   const bundle = buildSync({
     entryPoints: [module],
     bundle: true,
+    format: "iife",
+    // Like Metro, leave out the variants of dependencies for browsers and for Node.
+    platform: "neutral",
+    mainFields: ["main"],
     ignoreAnnotations: true,
     write: false,
     target: "es2020",
