@@ -122,9 +122,16 @@ class Host:
         ids = [self.ask("send", to=getattr(to, "name", to), body=body, **options) for body in bodies]
         return [self.answer(id) for id in ids][-1]
 
-    def ack(self) -> None:
-        """Acknowledge all events so far."""
-        self.call("ack", event=self.printed("event")[-1]["event"])
+    def ack(self, through: Json | None = None) -> None:
+        """Acknowledge each event so far, or each up to `through`."""
+        for id in self.ask_ack(through):
+            self.answer(id)
+
+    def ask_ack(self, through: Json | None = None) -> list[int]:
+        """As `ack`, without waiting for the answers."""
+        events = self.printed("event")
+        wanted = events if through is None else events[: events.index(through) + 1]
+        return [self.ask("ack", event=event["event"]) for event in wanted]
 
     def close(self) -> None:
         self.call("close")

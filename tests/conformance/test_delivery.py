@@ -57,7 +57,7 @@ def test_moves_with_unacknowledged_messages_neither_lose_nor_repeat(scene):
             host.ask("send", to=peer.name, body=body)
         host.ask("move", station=station)
         if turn % 2:  # between the two sessions, no cursor can express an acknowledgement
-            host.ask("ack", event=newest["event"])
+            host.ask_ack(through=newest)
         host.reaches(host.send(peer, *texts("up", middle, stop)))
         host.settle_at(station)
     assert host.bodies_through("down79") == texts("down", 0, 80)

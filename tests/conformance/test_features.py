@@ -96,7 +96,7 @@ def test_a_wildcard_brings_each_retained_message_once_across_a_kill(scene):
         publish(peer, topic, body, retain=True)
     subscribe(host, f"{family}.*")
     assert messages_through(host, retained[-1][1]) == retained
-    host.call("ack", event=host.events("message")[0]["event"])
+    host.ack(through=host.events("message")[0])
     host.kill()
 
     host = scene.again(host)

@@ -25,7 +25,7 @@ def test_an_acknowledgement_is_saved_before_the_call_returns(scene):
     send_all(peer, host, texts("down", 0, 5))
     host.bodies_through("down4")
     scene.cut(host)
-    host.call("ack", event=host.expect("message", body="down2")["event"])
+    host.ack(through=host.expect("message", body="down2"))
     host.kill()
     scene.group.restore()
     peer.send(host.name, "end")

@@ -49,47 +49,19 @@ test("a reply and its acknowledgement share one write", async (t) => {
   assert.equal(store.commits, before + 1);
 });
 
-test("the event at which a loop fails is delivered again", async (t) => {
-  const { agent, socket } = await attached(t);
-  await socket.say(mail("one", "two", "three"));
+test("the event at which a loop fails stays held, because a pool may have it, and comes in the next run", async (t) => {
+  const { agent, store, socket } = await attached(t);
+  await socket.say(mail("one", "two"));
   await assert.rejects(async () => {
-    for await (const event of agent) if ((event as Message).text === "two") throw new Error("handler");
+    for await (const _ of agent) throw new Error("handler");
   }, /handler/);
   const events = (await agent.receiveMany(5)) as Message[];
+  await agent.ack(events);
+  const again = (await (await attached(t, {}, copyOf(store))).agent.receiveMany(5)) as Message[];
   assert.deepEqual(
-    events.map((event) => `${event.text} ${event.redelivered}`),
-    ["two true", "three false"],
+    [...events, ...again].map((event) => `${event.text} ${event.redelivered}`),
+    ["two false", "one true"],
   );
-});
-
-test("one loop does not acknowledge the event that another is still handling", async (t) => {
-  const { agent, store, socket } = await attached(t);
-  await socket.say(mail("one", "two", "three"));
-  const [slow, quick] = [agent.events(), agent.drain()[Symbol.asyncIterator]()];
-  await slow.next();
-  await quick.next();
-  await quick.next();
-  const afterCrash = await attached(t, {}, copyOf(store));
-  await afterCrash.socket.say(mail("one"));
-  assert.equal(agent.status.unacknowledged, 3);
-  assert.equal(((await afterCrash.agent.receive()) as Message).text, "one");
-  await slow.return();
-  assert.equal((await quick.next()).value.text, "one");
-  const end = quick.next();
-  await settle();
-  assert.equal(agent.status.unacknowledged, 0);
-  await agent.close();
-  await end;
-});
-
-test("a loop that is aborted acknowledges the event that it has finished", async (t) => {
-  const { agent, socket } = await attached(t);
-  await socket.say(mail("one", "two"));
-  const controller = new AbortController();
-  await assert.rejects(async () => {
-    for await (const _ of agent.events({ signal: controller.signal })) controller.abort();
-  });
-  assert.equal(agent.status.unacknowledged, 1);
 });
 
 test("an aborted wait loses no event", async (t) => {
@@ -103,7 +75,7 @@ test("an aborted wait loses no event", async (t) => {
 });
 
 test("an acknowledgement between sessions is in the token after a crash", async (t) => {
-  const { agent, store, socket } = await attached(t, { acknowledge: "manual" });
+  const { agent, store, socket } = await attached(t);
   await socket.say(mail("one", "two"));
   const [first] = await agent.receiveMany(2);
   agent.networkChanged();
@@ -118,7 +90,7 @@ test("an acknowledgement between sessions is in the token after a crash", async 
 });
 
 test("without a token, an acknowledgement between sessions survives a crash", async (t) => {
-  const { agent, store, socket } = await attached(t, { acknowledge: "manual" }, new MemoryStore(), false);
+  const { agent, store, socket } = await attached(t, {}, new MemoryStore(), false);
   await socket.say(mail("one", "two"));
   const [first] = await agent.receiveMany(2);
   agent.networkChanged();
@@ -168,7 +140,10 @@ test("drain yields the backlog, waits for the station's confirmation, and suspen
   const drain = agent.drain();
   const texts: string[] = [];
   const loop = (async () => {
-    for await (const event of drain) texts.push((event as Message).text);
+    for await (const event of drain) {
+      texts.push((event as Message).text);
+      await event.ack();
+    }
   })();
   const pong = [11, 2, 0, [], 0, 0, new Uint8Array(), 0, [], 2];
   await socket.say(mail("one", "two"));
@@ -205,7 +180,7 @@ test("a state of another host or of a later format is refused", async () => {
   const platform = new ScriptedPlatform();
   await (await openAgent(CREDENTIAL, platform, { suspended: true })).close();
   await assert.rejects(openAgent(CREDENTIAL.replace('"ada"', '"eve"'), platform), /belongs to test\/ada/);
-  platform.store.records.set("format", encode(2));
+  platform.store.records.set("format", encode(3));
   await assert.rejects(openAgent(CREDENTIAL, platform), /later release/);
 });
 
@@ -226,7 +201,7 @@ test("a station below host link 1.7 gets no message, and the status names it", a
 });
 
 test("presence with the highest epoch leaves a state that opens", async (t) => {
-  const { agent, store, socket } = await attached(t, { acknowledge: "manual" });
+  const { agent, store, socket } = await attached(t);
   await socket.say([9, 0, 1, [1, [1, 1, "bob", 7, 2 ** 63, 14, new Uint8Array(), "$presence/bob", 1]]]);
   const event = await agent.receive();
   assert.equal(event.type, "presence");

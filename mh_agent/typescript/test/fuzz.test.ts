@@ -46,7 +46,10 @@ test("no sequence of authentic frames stops the agent or spoils its state", asyn
     const platform = new ScriptedPlatform();
     const agent = await openAgent(CREDENTIAL, platform, { onReceipt: ({ state }) => reached.add(state) });
     const reading = (async () => {
-      for await (const event of agent) reached.add(event.type);
+      for await (const event of agent) {
+        reached.add(event.type);
+        if (random.below(4)) await event.ack(); // the others are parked
+      }
     })().catch((error) => assert.equal(error.code, "ended", error));
     let position = 0;
     for (let step = 0; step < STEPS && agent.status.state !== "ended"; step++) {

@@ -72,11 +72,11 @@ for (const isSleep of [false, true]) {
     assert.match(await received, isSleep ? /closed/ : /limited/);
   });
 
-  test(`${outcome}, also one at which a loop was left`, async (t) => {
+  test(`${outcome}, also one that a failed handler has left`, async (t) => {
     const time = new Time(t);
     const { agent, socket } = await attached(t);
     await socket.say(mailFor(600));
-    for await (const _ of agent) break;
+    for await (const _ of agent.batches(() => 1)) break;
     time.step(3600);
     const received = agent.receive().then((event) => (event as Message).text, String);
     await socket.say(pong(isSleep ? 3600 : 0));

@@ -26,28 +26,26 @@ const READERS: Record<string, (agent: Agent, signal: AbortSignal, shown: string[
 };
 
 for (const [name, read] of Object.entries(READERS)) {
-  for (const acknowledge of ["auto", "manual"] as const) {
-    test(`whenever ${name} is aborted, the next loop gets the rest in order (${acknowledge})`, async (t) => {
-      const { agent, socket } = await attached(t, { acknowledge });
-      for (let ticks = 0; ticks < 50; ticks++) {
-        const items = [1, 2, 3].flatMap((n) => [
-          1,
-          [1, 3 * ticks + n, "bob", 7, 3 * ticks + n, 1, Uint8Array.of(48 + n)],
-        ]);
-        await socket.say([9, 3 * ticks, 3 * ticks + 3, items]);
-        const [first, second] = [new AbortController(), new AbortController()];
-        const shown: string[] = [];
-        const calls = [read(agent, first.signal, shown).catch(() => {})];
-        await microtasks(ticks);
-        first.abort();
-        calls.push(each(agent.events(second), (event) => shown.push(textOf(event))));
-        await settle();
-        second.abort();
-        await Promise.allSettled(calls);
-        assert.deepEqual(shown, ["1", "2", "3"], `after ${ticks} microtasks`);
-      }
-    });
-  }
+  test(`whenever ${name} is aborted, the next loop gets the rest in order`, async (t) => {
+    const { agent, socket } = await attached(t);
+    for (let ticks = 0; ticks < 50; ticks++) {
+      const items = [1, 2, 3].flatMap((n) => [
+        1,
+        [1, 3 * ticks + n, "bob", 7, 3 * ticks + n, 1, Uint8Array.of(48 + n)],
+      ]);
+      await socket.say([9, 3 * ticks, 3 * ticks + 3, items]);
+      const [first, second] = [new AbortController(), new AbortController()];
+      const shown: string[] = [];
+      const calls = [read(agent, first.signal, shown).catch(() => {})];
+      await microtasks(ticks);
+      first.abort();
+      calls.push(each(agent.events(second), (event) => shown.push(textOf(event))));
+      await settle();
+      second.abort();
+      await Promise.allSettled(calls);
+      assert.deepEqual(shown, ["1", "2", "3"], `after ${ticks} microtasks`);
+    }
+  });
 }
 
 for (const exit of ["continue", "break"]) {
@@ -66,8 +64,7 @@ for (const exit of ["continue", "break"]) {
       if (await isHandled) return;
       assert.equal(((await successor.next()).value as Message).text, "one");
       await (exit === "break" ? aborted.return() : aborted.next()).catch(() => {});
-      if (exit === "continue") await successor.return(); // its handler has failed
-      assert.equal(textOf(await agent.receive()), exit === "break" ? "two" : "one", `after ${ticks} microtasks`);
+      assert.equal(textOf(await agent.receive()), "two", `after ${ticks} microtasks`);
     }
     assert.fail("the event never arrived before the abort");
   });
@@ -127,36 +124,38 @@ for (const step of ["openStore", "load", "commit"] as const) {
   });
 }
 
-for (const acknowledge of ["auto", "manual"] as const) {
-  test(`simultaneous drains keep the order, all complete, and suspend (${acknowledge})`, async (t) => {
-    const { agent, socket } = await attached(t, { acknowledge });
-    const saved: string[] = [];
-    const save = async (event: AgentEvent) => {
-      if (textOf(event) === "question") await settle();
-      saved.push(textOf(event));
-      if (acknowledge === "manual") await event.ack();
-    };
-    const drains = [agent.drain(), agent.drain(), agent.drain()];
-    const loops = drains.map((drain) => each(drain, save));
-    await socket.say(mail("question", "answer", "thanks"));
-    while (!socket.isClosed) await socket.say(pong(3));
-    await Promise.all(loops);
-    assert.deepEqual(saved, ["question", "answer", "thanks"]);
-    assert.deepEqual([drains.map((drain) => drain.complete), agent.status.state], [[true, true, true], "off"]);
-  });
+test("simultaneous drains keep the order, all complete, and suspend", async (t) => {
+  const { agent, socket } = await attached(t);
+  const saved: string[] = [];
+  const save = async (event: AgentEvent) => {
+    if (textOf(event) === "question") await settle();
+    saved.push(textOf(event));
+    await event.ack();
+  };
+  const drains = [agent.drain(), agent.drain(), agent.drain()];
+  const loops = drains.map((drain) => each(drain, save));
+  await socket.say(mail("question", "answer", "thanks"));
+  while (!socket.isClosed) await socket.say(pong(3));
+  await Promise.all(loops);
+  assert.deepEqual(saved, ["question", "answer", "thanks"]);
+  assert.deepEqual([drains.map((drain) => drain.complete), agent.status.state], [[true, true, true], "off"]);
+});
 
-  test(`a waiting drain begins with the event whose handler has failed (${acknowledge})`, async (t) => {
-    const { agent, socket } = await attached(t, { acknowledge });
-    const saved: string[] = [];
-    const loops = Promise.allSettled([
-      each(agent.drain(), () => Promise.reject(new Error("disk full"))),
-      each(agent.drain(), (event) => saved.push(textOf(event)) && event.ack()),
-    ]);
-    await socket.say(mail("question", "answer"));
-    while (!socket.isClosed) await socket.say(pong(2));
-    assert.deepEqual([(await loops)[0].status, saved], ["rejected", ["question", "answer"]]);
-  });
-}
+test("a waiting drain goes on after another has failed, and waits for that one's event", async (t) => {
+  const time = new Time(t);
+  const { agent, socket } = await attached(t);
+  const saved: string[] = [];
+  const [failing, waiting] = [agent.drain(), agent.drain({ timeout: 0.1 })];
+  const loops = Promise.allSettled([
+    each(failing, () => Promise.reject(new Error("disk full"))),
+    each(waiting, (event) => saved.push(textOf(event)) && event.ack()),
+  ]);
+  await socket.say(mail("question", "answer"));
+  for (let n = 0; n < 4; n++) await socket.say(pong(2));
+  await time.pass(0.2);
+  assert.deepEqual([(await loops)[0].status, saved], ["rejected", ["answer"]]);
+  assert.match(`${failing.problem}. ${waiting.problem}`, /loop was left.*waited for 1 acknowledgement;/);
+});
 
 for (const isResumed of [false, true]) {
   test(`a drain that times out leaves the link to a longer one${isResumed ? ", and resume keeps it" : ""}`, async (t) => {
@@ -184,7 +183,7 @@ test("catchUp waits for the application's loop and its replies, and leaves the l
   };
   await socket.say(mail("job"));
   assert.deepEqual([await answered(), agent.status.inHand], [undefined, 1]);
-  void each(agent, (event) => agent.reply(event as Message, "done"));
+  void each(agent, (event) => Promise.all([agent.reply(event as Message, "done"), event.ack()]));
   assert.equal(await answered(), undefined);
   await socket.say([10, agent.status.epoch, 1, 1, 2]);
   assert.deepEqual([await answered(), agent.status.state], [[true, true], "open"]);
@@ -206,7 +205,7 @@ test("catchUp and drain wait for an event that a loop has had since an earlier s
   await reattach(0);
   await platform.socket.say(mail("makes the token valid", "slow"));
   const loop = agent.events();
-  await loop.next();
+  await (await loop.next()).value?.ack();
   const slow = (await loop.next()).value as Message;
   await reattach(2);
   const results: boolean[] = [];
@@ -226,26 +225,24 @@ function expiring(...lifetimes: number[]): unknown[] {
   return [9, 0, lifetimes.length, lifetimes.flatMap((ttl, at) => [1, item(at + 1, ttl)])];
 }
 
-for (const acknowledge of ["auto", "manual"] as const) {
-  for (const reader of ["receiveMany", "drain"]) {
-    test(`${reader} skips events that expire during its write (${acknowledge})`, async (t) => {
-      const time = new Time(t);
-      const { agent, store, socket } = await attached(t, { acknowledge });
-      await socket.say(expiring(1, 60, 1), [28, 3, [1, 1], "bob", 7, 1, "", 1e6, 1e15, EMPTY]);
-      const release = hold(store);
-      const seen: AgentEvent[] = [];
-      if (reader === "drain") void each(agent.drain(), (event) => seen.push(event));
-      else void agent.receiveMany(9).then((events) => seen.push(...events));
-      await settle();
-      time.freeze(2);
-      release();
-      await settle();
-      assert.deepEqual(seen.map(textOf), ["2"]);
-      assert.equal(agent.status.unacknowledged, reader === "drain" && acknowledge === "auto" ? 0 : 2);
-      await seen[0]?.ack();
-      assert.deepEqual([agent.status.unacknowledged, agent.status.live.expired], [0, 1]);
-    });
-  }
+for (const reader of ["receiveMany", "drain"]) {
+  test(`${reader} skips events that expire during its write`, async (t) => {
+    const time = new Time(t);
+    const { agent, store, socket } = await attached(t);
+    await socket.say(expiring(1, 60, 1), [28, 3, [1, 1], "bob", 7, 1, "", 1e6, 1e15, EMPTY]);
+    const release = hold(store);
+    const seen: AgentEvent[] = [];
+    if (reader === "drain") void each(agent.drain(), (event) => seen.push(event));
+    else void agent.receiveMany(9).then((events) => seen.push(...events));
+    await settle();
+    time.freeze(2);
+    release();
+    await settle();
+    assert.deepEqual(seen.map(textOf), ["2"]);
+    assert.deepEqual([agent.status.unacknowledged, agent.status.parked], [0, 1]);
+    await seen[0]?.ack();
+    assert.deepEqual([agent.status.parked, agent.status.live.expired], [0, 1]);
+  });
 }
 
 test("after a step of the wall clock during a read's write, the station's clock decides on expiry", async (t) => {

@@ -55,7 +55,7 @@ def breaking_changes(current: Path, home: Path) -> str:
 
 
 def test_the_declarations(tmp_path: Path) -> None:
-    """The one intended break is that the hooks take a whole `Client` of this release, and no imitation of one."""
+    """Two breaks are intended: the hooks take a whole `Client` of this release, and `acknowledge` lacks "auto"."""
     errors = breaking_changes(built(), tmp_path)
     of_hooks = r'"changed: roamcast\.use\w+\.arguments\.0\S* requires (\w+)"'
     added = {"catchingUp", "discarded", "dismiss", "onBatch", "onUnsent", "subscriptions", "unsent"}
@@ -63,7 +63,8 @@ def test_the_declarations(tmp_path: Path) -> None:
     # `status.client` has the new member too. No choice of that union then matches, so another one's fields are listed.
     of_auth = r'"changed: roamcast\.useAuth\.arguments\.0\.status\.(\w+)"'
     assert set(re.findall(of_auth, errors)) == {"client", "login", "state"}
-    others = re.sub(rf"({of_hooks}|{of_auth})( \| )?", "", errors).splitlines()
+    of_auto = r'"changed: (\w+Options|roamcast\.open\w*\.arguments\.\d)\.acknowledge"'
+    others = re.sub(rf"({of_hooks}|{of_auth}|{of_auto})( \| )?", "", errors).splitlines()
     assert set(others) == {"error TS2344: Type '' does not satisfy the constraint 'never'."}, others
 
 

@@ -14,14 +14,17 @@ from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
 from tests.typescript import PACKAGE, built, npm
 
-BUNDLE_BYTES_MAX = 76_499
+BUNDLE_BYTES_MAX = 77_999
 IN_NODE = """
 import { readFileSync } from "node:fs";
 import { open } from "roamcast/node";
 
 const agent = await open(readFileSync(process.argv[2], "utf8"), { state: "state" });
 await agent.broadcast("hello, 雪");
-for await (const event of agent.drain({ timeout: 100 })) console.log(event.text);
+for await (const event of agent.drain({ timeout: 100 })) {
+  console.log(event.text);
+  await event.ack();
+}
 await agent.close();
 """
 IN_A_PAGE = """

@@ -6,6 +6,7 @@
 import { DrainProgress } from "./drain-progress.js";
 import type { Driver } from "./driver.js";
 import type { DrainLoop } from "./receiver.js";
+import { warn } from "./reminders.js";
 
 export class ActiveDrains {
   private running = 0;
@@ -22,7 +23,7 @@ export class ActiveDrains {
     this.suspension = "none";
   }
 
-  begin(result: { complete: boolean }, timeout: number): DrainLoop {
+  begin(result: { complete: boolean; problem: string | null }, timeout: number): DrainLoop {
     const { driver } = this;
     driver.run((core) => core.resume());
     const progress = new DrainProgress(driver, timeout, false);
@@ -30,9 +31,12 @@ export class ActiveDrains {
     this.running++;
     return {
       condition: progress.next,
+      took: (number) => progress.awaitThrough(number),
       end: async (isAtEnd) => {
         progress.stop();
         result.complete = isAtEnd && progress.isComplete;
+        result.problem = isAtEnd ? progress.problem : "the loop was left before the drain had ended";
+        if (isAtEnd && progress.missing) warn(driver.core, `${result.problem}`);
         if (isAtEnd && this.suspension === "planned") this.suspension = "due";
         if (--this.running === 0 && this.suspension === "due" && !driver.stopped) await this.suspend();
       },

@@ -21,6 +21,7 @@ import type { AgentEvent, Message } from "./events.js";
 import { closings } from "./open-queue.js";
 import { type Receipt, repeatOf } from "./receipts.js";
 import { Receiver } from "./receiver.js";
+import { Reminders } from "./reminders.js";
 import { type Status, statusOf } from "./status.js";
 import { Unsent } from "./unsent.js";
 import { Listeners, TimeLimit, type WaitOptions } from "./waiting.js";
@@ -34,6 +35,8 @@ const CLOSE_TIMEOUT = 5;
 export interface Drain extends AsyncIterable<AgentEvent> {
   /** True once the iteration has ended with everything sent, delivered and acknowledged. */
   readonly complete: boolean;
+  /** Why the drain is not complete, such as what it waited for when its time ended. Null once it is complete. */
+  readonly problem: string | null;
 }
 
 /**
@@ -46,6 +49,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
   readonly name: string;
   private readonly driver: Driver;
   private readonly receiver: Receiver;
+  private readonly reminders: Reminders;
   private readonly statusListeners = new Listeners<Status>();
   private readonly drains: ActiveDrains;
   private unsent: Unsent | null = null;
@@ -54,13 +58,15 @@ export class Agent implements AsyncIterable<AgentEvent> {
   private isDetached = false;
 
   /** @internal */
-  constructor(driver: Driver, isAuto: boolean) {
+  constructor(driver: Driver) {
     this.name = driver.core.context.name;
     this.driver = driver;
-    this.receiver = new Receiver(driver, isAuto);
+    this.receiver = new Receiver(driver);
+    this.reminders = new Reminders(driver.core);
     this.drains = new ActiveDrains(driver, () => this.suspend());
     let reported = "";
     driver.changes.add(() => {
+      this.reminders.update();
       if (this.statusListeners.isEmpty) return;
       const { status } = this;
       const before = reported;
@@ -193,10 +199,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
 
   // ---- receiving ----
 
-  /**
-   * Wait for the next event. In auto mode this acknowledges the previous one, which takes one write. An aborted read
-   * leaves its events to the next reader, in order.
-   */
+  /** Wait for the next event, which needs `ack`. An aborted read leaves its events to the next reader, in order. */
   receive(options?: WaitOptions): Promise<AgentEvent> {
     return this.receiver.read(1, options?.signal, ([event]) => event as AgentEvent);
   }
@@ -208,7 +211,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
   }
 
   /**
-   * Yield events until the agent is closed or the host has left.
+   * Yield events until the agent is closed or the host has left. Each needs `ack`, or it comes again in the next run.
    *
    * An event that reaches the loop's body with the signal already aborted is delivered again.
    */
@@ -217,12 +220,19 @@ export class Agent implements AsyncIterable<AgentEvent> {
   }
 
   /**
-   * As `events`, but yield each event together with those that have arrived behind it, up to `limit()` in all.
+   * As `events`, but yield each event together with those that have arrived behind it, up to `limit()` in all. The loop
+   * must acknowledge each batch. If it is left instead, the next reader gets that batch again.
    *
    * @internal
    */
   batches(limit: () => number, options?: WaitOptions): AsyncGenerator<AgentEvent[], void> {
+    this.reminders.isSilent = true;
     return this.receiver.batches(limit, options?.signal);
+  }
+
+  /** Acknowledge exactly these events, with one write. Resolves when that is durable. */
+  ack(events: AgentEvent | readonly AgentEvent[]): Promise<void> {
+    return this.receiver.acknowledgeAll(Array.isArray(events) ? events : [events as AgentEvent]);
   }
 
   /** @internal */
@@ -237,13 +247,12 @@ export class Agent implements AsyncIterable<AgentEvent> {
   /**
    * Attach, yield the waiting events, send the queued messages, and suspend; after `timeout` at the latest.
    *
-   * Simultaneous drains take turns. If one is left at an unacknowledged event, the others begin with that event, also
-   * in manual mode. Code that calls `next()` on the iterator and stops early must call `return()`, or later drains time
-   * out.
+   * It is complete only when its events are acknowledged. Simultaneous drains take turns. Code that calls `next()` on
+   * the iterator and stops early must call `return()`, or later drains time out.
    */
   drain({ timeout = 30, signal }: WaitOptions & { timeout?: number | undefined } = {}): Drain {
     durationOf("timeout", timeout, DAY);
-    const drain = { complete: false, [Symbol.asyncIterator]: () => events };
+    const drain = { complete: false, problem: "the drain has not ended", [Symbol.asyncIterator]: () => events };
     const events = this.receiver.stream(signal, () => this.drains.begin(drain, timeout));
     return drain;
   }
@@ -366,6 +375,7 @@ export class Agent implements AsyncIterable<AgentEvent> {
       if (!driver.stopped) await driver.durable(); // of the calls that were made while the sockets closed
     } finally {
       limit.cancel();
+      if (!driver.stopped) this.reminders.closed();
       await driver.stop(new RoamcastError("closed", "the agent is closed"));
     }
   }

@@ -27,7 +27,7 @@ export class BacklogWatch {
   }
 
   private update(): void {
-    const { session, host } = this.driver.core;
+    const { session, host, acknowledgements } = this.driver.core;
     this.prober.clear();
     if (!session || !this.isCatchingUp) return;
     if (this.mark?.session !== session) this.mark = new BacklogMark(host, session);
@@ -35,7 +35,7 @@ export class BacklogWatch {
     const probe = () => this.driver.run((core) => core.session?.probe());
     if (!this.mark.isAnswered) {
       if (!liveness.awaitsPong) probe();
-    } else if (this.mark.isAcknowledged && !inbox.hasOlderEntries) {
+    } else if (this.mark.isAcknowledged && !inbox.hasOlderEntries && !acknowledgements.parking.events.size) {
       this.currentIn = session;
       this.caughtUp.emit();
     } else if (!inbox.unacknowledged) {

@@ -2,7 +2,7 @@
  * Catching up with the station, in three stages:
  *
  * 1. The messages queued before it are sent. They may cause events, such as the host's own broadcasts.
- * 2. The backlog of that moment is delivered.
+ * 2. The backlog of that moment is delivered and acknowledged. The drain goes on yielding while it waits for that.
  * 3. The station confirms the acknowledgements, and the messages that the handlers have sent. A drain delivers no
  *    event then, because its handler could send another.
  */
@@ -10,6 +10,7 @@
 import { BacklogMark } from "../core/backlog.js";
 import type { Driver } from "./driver.js";
 import type { ReadCondition } from "./receiver.js";
+import { missing } from "./reminders.js";
 import { Timer } from "./timers.js";
 import { TimeLimit } from "./waiting.js";
 
@@ -30,6 +31,10 @@ export class DrainProgress {
   isComplete = false;
   private backlog: BacklogMark | null = null;
   private confirmation: BacklogMark | null = null;
+  /** The number up to which all events must be acknowledged. Those of an earlier run are below 0. */
+  private awaited = 0;
+  /** Whether the cursor has passed the backlog. It also passes parked events, which are unfinished. */
+  private isPassed = false;
   private isFlushed: () => boolean;
   private readonly limit: TimeLimit;
   private readonly prober: Timer;
@@ -53,18 +58,42 @@ export class DrainProgress {
     this.prober.clear();
   }
 
+  awaitThrough(number: number): void {
+    this.awaited = Math.max(this.awaited, number);
+  }
+
+  /** The number of acknowledgements that an unfinished drain lacks. */
+  get missing(): number {
+    return this.isComplete || this.confirmation ? 0 : this.driver.core.acknowledgements.held;
+  }
+
+  /** What the drain has waited for, or null if it is complete. */
+  get problem(): string | null {
+    if (this.isComplete) return null;
+    const { session, attachment } = this.driver.core;
+    let awaited = this.confirmation ? "the station's confirmation" : "the backlog";
+    if (!this.isFlushed()) awaited = "queued messages to be sent";
+    if (!session) awaited = `a station${attachment.problem ? ` (${attachment.problem})` : ""}`;
+    return `the drain has ended while it waited for ${this.missing ? missing(this.missing) : awaited}`;
+  }
+
   readonly next: ReadCondition = () => {
-    const { attachment, session, host } = this.driver.core;
+    const { acknowledgements, attachment, session, host } = this.driver.core;
     if (attachment.phase === "off" || this.limit.isOver) return "end";
     if (!session) return "take";
     if (this.backlog?.session !== session) {
       this.backlog = this.confirmation = null; // positions mean nothing in another session
+      this.isPassed = false;
       if (!this.isFlushed()) return "take";
       this.backlog = new BacklogMark(host, session);
     }
     if (!this.confirmation) {
-      if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged || host.inbox.hasOlderEntries) return "take";
-      if (this.isPassive && host.inbox.notices.hasUnacknowledged) return "take";
+      if (!this.isPassed) {
+        if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged || host.inbox.hasOlderEntries) return "take";
+        this.isPassed = true;
+        this.awaitThrough(acknowledgements.newest);
+      }
+      if (!acknowledgements.isFinishedThrough(this.awaited)) return "take";
       this.isFlushed = flushCondition(this.driver);
       this.confirmation = new BacklogMark(host, session);
     }
@@ -80,7 +109,7 @@ export class DrainProgress {
   private keepProbing(): void {
     this.prober.set(PROBE_MS, () => {
       if (this.driver.stopped || this.limit.isOver) return;
-      if (this.backlog && !this.driver.core.host.inbox.buffer.length) this.probe();
+      if (this.backlog && !this.isPassed && !this.driver.core.host.inbox.buffer.length) this.probe();
       this.keepProbing();
     });
   }

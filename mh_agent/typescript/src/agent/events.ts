@@ -16,7 +16,7 @@ import {
 interface Acknowledgeable {
   /** Whether the application may have been given this event before, without acknowledging it. */
   readonly redelivered: boolean;
-  /** Acknowledge this event and all earlier ones. Resolves when that is durable. */
+  /** Acknowledge only this event, at any time. Resolves when that is durable. Repeating it is harmless. */
   ack(): Promise<void>;
 }
 
@@ -126,6 +126,7 @@ function eventOfItem({ item, entry, isOwn }: Buffered, common: Acknowledgeable):
   } as const);
 }
 
+/** The application gets copies. It may change or transfer them, and the agent may have to park the originals later. */
 function withBody<T extends Acknowledgeable>(
   { sender, body, kind, topic, properties }: Item | LiveMsg,
   rest: T,
@@ -133,10 +134,10 @@ function withBody<T extends Acknowledgeable>(
   const event = {
     ...rest,
     sender,
-    body,
+    body: body.slice(),
     mail: kind === Kind.mail,
     topic: topic || null,
-    headers: properties?.headers ?? {},
+    headers: { ...properties?.headers },
     inReplyTo: properties?.inReplyTo ?? null,
   };
   let text: string | undefined;

@@ -25,8 +25,8 @@ export interface AgentOptions extends WaitOptions, ServiceOptions {
   relays?: readonly string[] | undefined;
   /** The key from `generateKeys`, for a credential that was issued for its public key. It is never stored. */
   secretKey?: string | undefined;
-  /** `auto` acknowledges an event when the next one is asked for. `manual` leaves that to `event.ack()`. */
-  acknowledge?: "auto" | "manual" | undefined;
+  /** Has no effect, because only `ack` acknowledges an event. */
+  acknowledge?: "manual" | undefined;
   /** Open the state without using the network, until `resume` or `drain`. */
   suspended?: boolean | undefined;
   /** Seconds between pings on an idle connection; 240 by default. */
@@ -46,9 +46,11 @@ export async function openAgent(
   const credential = readCredential(credentialText, options, services.primitives);
   const { group, name, stations, last, keys } = credential;
   const settings = settingsOf(options);
-  const { acknowledge = "auto", signal } = options;
-  if (acknowledge !== "auto" && acknowledge !== "manual")
-    throw new RangeError('acknowledge must be "auto" or "manual"');
+  const { acknowledge = "manual", signal } = options;
+  if (acknowledge !== "manual")
+    throw new RangeError(
+      "the agent acknowledges nothing by itself; remove the option acknowledge, and call ack() on each event",
+    );
   const random32 = () => readBigEndian(services.randomBytes(4));
   random32(); // an existing state would need no random bytes until its first connection
   throwIfAborted(signal);
@@ -73,7 +75,7 @@ export async function openAgent(
     }
   }
 
-  const opening = load().then((driver) => start(driver, acknowledge === "auto", options));
+  const opening = load().then((driver) => start(driver, options));
   openings.add(name, opening);
   const agent = await opening;
   if (signal?.aborted) await discard(agent);
@@ -81,8 +83,8 @@ export async function openAgent(
   return agent;
 }
 
-async function start(driver: Driver, isAuto: boolean, options: AgentOptions): Promise<Agent> {
-  const agent = new Agent(driver, isAuto);
+async function start(driver: Driver, options: AgentOptions): Promise<Agent> {
+  const agent = new Agent(driver);
   if (options.onStatus) agent.onStatus(options.onStatus);
   if (options.onReceipt) agent.onReceipt(options.onReceipt);
   try {

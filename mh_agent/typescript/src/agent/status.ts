@@ -2,6 +2,7 @@ import type { Phase } from "../core/attachment.js";
 import { SECOND } from "../core/settings.js";
 import type { EndReason } from "../errors.js";
 import type { Driver } from "./driver.js";
+import { blockedProblem } from "./reminders.js";
 
 /** A snapshot of the connection and the queues. */
 export interface Status {
@@ -11,7 +12,7 @@ export interface Status {
   /** The id of the current station, and of all known ones. */
   station: string | null;
   stations: string[];
-  /** The reason why the last attempt failed or the session is stalled. */
+  /** The reason why the last attempt failed, the session is stalled, or the delivery has stopped. */
   problem: string | null;
   /**
    * Whether a station has refused this host's key since the last session. The key is revoked or replaced, or is too new
@@ -27,6 +28,8 @@ export interface Status {
   /** Events that have arrived and are not read, and those that are not acknowledged. */
   inHand: number;
   unacknowledged: number;
+  /** Unacknowledged events that the state holds, because later ones are acknowledged. `unacknowledged` omits them. */
+  parked: number;
   /** Counters of live messages: `sent` and `dropped` are outgoing, `given` and `expired` incoming. */
   live: { sent: number; dropped: number; given: number; expired: number };
   /** In seconds. */
@@ -39,7 +42,7 @@ export interface Status {
 }
 
 export function statusOf({ core, live, stopped }: Driver): Status {
-  const { attachment, context, session } = core;
+  const { acknowledgements, attachment, context, session } = core;
   const { identity, inbox, outbox, liveness } = core.host;
   const { roaming } = attachment;
   const wait = context.now < liveness.waitUntil ? liveness.waiting : null;
@@ -49,13 +52,14 @@ export function statusOf({ core, live, stopped }: Driver): Status {
     state: stopped && !core.end ? "off" : attachment.phase,
     station: context.connection && !stopped ? roaming.nameOf(attachment.station) : null,
     stations: roaming.stations.map(([id]) => id),
-    problem: stopped?.message ?? attachment.problem ?? core.badFrame ?? session?.problem ?? null,
+    problem: stopped?.message ?? attachment.problem ?? core.badFrame ?? session?.problem ?? blockedProblem(core),
     keyRefused: attachment.isKeyRefused || core.end?.reason === "revoked",
     ended: core.end?.reason ?? null,
     waiting: wait && { reason: wait.reason, station: roaming.nameOf(wait.station), since: wait.since },
     outbox: outbox.size,
-    inHand: inbox.buffer.length,
+    inHand: inbox.buffer.length + acknowledgements.waiting,
     unacknowledged: inbox.unacknowledged,
+    parked: acknowledgements.parking.events.size,
     live: { sent: live.sent, dropped: live.dropped, given: inbox.live.given, expired: inbox.live.expired },
     roundTrip: session && roundTrip !== null ? roundTrip / SECOND : null,
     pingIdle: liveness.pings.idle.interval / SECOND,

@@ -64,8 +64,7 @@ export class Delivery {
       const errors = await this.handlers.run(events, this.abandoned.signal);
       if (this.abandoned.signal.aborted) return true;
       for (const error of errors) console.error("roamcast: a handler of onEvent has failed:", error);
-      const lastDurable = received.filter(({ type }) => type !== "live").pop();
-      if (lastDurable) {
+      if (received.some(({ type }) => type !== "live")) {
         this.count(errors);
         if (errors.length) return true;
       }
@@ -73,7 +72,7 @@ export class Delivery {
       for (const event of events) this.report.saved(event);
       for (const event of received) this.unsent.answered(event);
       // The agent passes on the next event only when this is durable, and stops if it fails.
-      lastDurable?.ack().catch(() => {});
+      this.agent.ack(received).catch(() => {});
     }
     return false;
   }

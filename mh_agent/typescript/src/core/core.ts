@@ -9,6 +9,7 @@
 
 import { AgentEnded, type EndReason } from "../errors.js";
 import { type DownFrame, JOINED_AT, LIVE_BYTES_MAX, type Station, VERSION, type Welcome } from "../wire/frames.js";
+import { Acknowledgements } from "./acknowledgements.js";
 import { Attachment } from "./attachment.js";
 import type { Clocks, Context, Effect, Numbered, Outcome } from "./context.js";
 import { FastReconnect } from "./fast-reconnect.js";
@@ -46,6 +47,7 @@ interface End {
 export class Core {
   readonly host: Host;
   readonly attachment: Attachment;
+  readonly acknowledgements: Acknowledgements;
   session: Session | null = null;
   end: End | null = null;
   /** The reason of the last invalid frame, until the stream advances. Each new session may fail at the same frame. */
@@ -68,6 +70,7 @@ export class Core {
     this.attachment = new Attachment(this.host, enrolment.stations, enrolment.last);
     this.fastReconnect = new FastReconnect(this.host, this.attachment);
     this.redelivery = new Redelivery(this.host, this.attachment.last);
+    this.acknowledgements = new Acknowledgements(this);
     this.exclusion = context.state.cell("exclusion", () => this.exclusion) ?? null;
     if (this.exclusion?.key === enrolment.publicKey) this.exclude(this.exclusion.reason, this.exclusion.text);
   }
@@ -93,7 +96,8 @@ export class Core {
     const reconnectAt = this.fastReconnect.nextDeadline;
     if (!session) return Math.min(this.attachment.nextDeadline, host.outbox.nextExpiry, reconnectAt);
     const { stalledAt } = host.liveness;
-    return Math.min(session.nextDeadline, stalledAt > this.context.now ? stalledAt : NEVER, reconnectAt);
+    const statusAt = Math.min(stalledAt > this.context.now ? stalledAt : NEVER, this.acknowledgements.nextDeadline);
+    return Math.min(session.nextDeadline, statusAt, reconnectAt);
   }
 
   runTimers(): void {
@@ -205,6 +209,7 @@ export class Core {
     return { message: [0, -tag], state: reason ? "dropped" : "sent", reason: reason ?? "" };
   }
 
+  /** Return the stream's next event. An agent takes its events through `acknowledgements`. */
   take(): { delivery: Delivery; isRedelivered: boolean } | null {
     const delivery = this.host.inbox.take();
     return delivery && { delivery, isRedelivered: this.redelivery.check(delivery) };

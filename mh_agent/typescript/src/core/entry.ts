@@ -10,6 +10,8 @@ export class Entry {
   /** Its number among this process's deliveries; 0 until it is delivered. */
   delivery = 0;
   isAcked = false;
+  /** Whether it is passed over without being delivered. */
+  isSkipped = false;
   /** Whether it can never be replayed under its id, so that a late acknowledgement is not needed. */
   isUnrepeatable: boolean;
   /** For the host's own SUB, its sequence number. For a retained message of a wildcard, its owner's number. */

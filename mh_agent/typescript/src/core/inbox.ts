@@ -42,8 +42,11 @@ export interface Buffered {
 export type Delivery = { number: number } & (
   | ({ type: "item" } & Buffered)
   | { type: "live"; frame: LiveMsg; deadline: number }
-  | { type: "notice"; notice: Notice }
+  | { type: "notice"; notice: Pick<Notice, "type" | "sub" | "topic" | "isInherited"> }
 );
+
+/** A delivery that needs an acknowledgement. */
+export type Durable = Exclude<Delivery, { type: "live" }>;
 
 export class Inbox {
   buffer: Buffered[] = [];
@@ -94,6 +97,11 @@ export class Inbox {
   get hasOlderEntries(): boolean {
     const isOlder = (entry: Entry) => entry.epoch !== this.cursor.epoch;
     return this.delivered.some(isOlder) || this.buffer.some(({ entry }) => isOlder(entry));
+  }
+
+  /** Whether skipped entries take up room in the window. */
+  get holdsSkipped(): boolean {
+    return [this.delivered, this.cursor.ahead].some((entries) => entries.some(({ isSkipped }) => isSkipped));
   }
 
   // ---- sessions ----
@@ -189,7 +197,7 @@ export class Inbox {
     if (!replayed) {
       if (this.token.isGranted && isMessage(item.kind)) entry.fingerprint = fingerprintOf(item);
       if (item.kind === Kind.sub) entry.number = item.number;
-      entry.isAcked = this.needsNoDelivery(buffered);
+      entry.isAcked = entry.isSkipped = this.needsNoDelivery(buffered);
       if (!entry.isAcked) this.buffer.push(buffered);
     }
     entry.position = position;
@@ -255,7 +263,7 @@ export class Inbox {
     if (!isPresence(item.kind)) return true;
     entry.presence = this.presence.admit(item, entry.isRetained);
     if (entry.presence) return true;
-    entry.isAcked = true;
+    entry.isAcked = entry.isSkipped = true;
     if (entry.transfer) this.pages.release(entry.transfer, entry.size);
     this.advance();
     return false;
@@ -263,6 +271,7 @@ export class Inbox {
 
   private skipExpired({ entry, item }: Buffered): void {
     entry.delivery = this.deliveries;
+    entry.isSkipped = true;
     entry.fingerprint = null;
     if (item.isPlaceholder && !entry.isRetained) entry.size = ACK_BYTES; // the window counts the omitted body
     this.delivered.push(entry);

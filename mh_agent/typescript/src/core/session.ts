@@ -67,6 +67,12 @@ export class Session {
     return isWaiting ? `the station accepts no messages: ${liveness.waiting?.reason}` : null;
   }
 
+  /** Whether so much unacknowledged content may leave no room for the next message. */
+  isWindowFull(entries: number, bytes: number): boolean {
+    const { windowEntries, messageBytesMax } = this.welcome;
+    return entries >= windowEntries || bytes + messageBytesMax > (this.options?.windowBytes ?? NEVER);
+  }
+
   get nextDeadline(): number {
     const { liveness } = this.host;
     return Math.min(liveness.overAt, liveness.nextPing, this.ackAt);

@@ -10,7 +10,7 @@ import { equal } from "../wire/bytes.js";
 import { decode, encode } from "../wire/cbor.js";
 
 /** Increase this when a record changes its meaning, or when an older release must not ignore a new one. */
-const FORMAT = 1;
+const FORMAT = 2;
 
 export type Records = Map<string, Uint8Array>;
 /** The new value of each record; null deletes it. */
@@ -22,6 +22,8 @@ interface Cell {
 }
 
 export class State {
+  /** Format 2 adds only parked events. A state without any keeps format 1, so that an older release can open it. */
+  hasParked = false;
   private readonly cells = new Map<string, Cell>();
   private readonly rows = new Map<string, unknown>();
   private isDue = false;
@@ -34,7 +36,7 @@ export class State {
     owner: string,
   ) {
     const isNew = stored.size === 0;
-    const format = this.cell("format", () => FORMAT);
+    const format = this.cell("format", () => (this.hasParked ? FORMAT : 1));
     if (format !== undefined && format > FORMAT) {
       throw new RoamcastError("state", `the state has format ${format}, from a later release; upgrade this package`);
     }

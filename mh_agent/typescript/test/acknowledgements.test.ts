@@ -1,0 +1,218 @@
+/** Acknowledgements in any order, parked events, and programs that forget `ack`. */
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { type Agent, type AgentEvent, type Message, openAgent } from "../src/index.js";
+import { EMPTY, latin1 } from "../src/wire/bytes.js";
+import { decode } from "../src/wire/cbor.js";
+import { attached, copyOf } from "./attached.js";
+import { CREDENTIAL, type MemoryStore, mail, ScriptedPlatform, type ScriptedSocket, settle } from "./scripted.js";
+import { Time } from "./time.js";
+
+const PING = 4;
+const shown = (events: AgentEvent[]) =>
+  events.map((one) => `${(one as Message).text}${one.redelivered ? " again" : ""}`);
+const pong = (end: number) => [11, end, 0, [], 0, 0, EMPTY, 0, [], end];
+const formatOf = (store: MemoryStore) => decode(store.records.get("format") ?? EMPTY);
+
+/** Return a MSG with `count` messages behind position `at`. */
+function many(at: number, count: number, body = latin1("secret"), ...more: unknown[]): unknown[] {
+  const items = Array.from({ length: count }, (_, i) => [1, [1, at + i + 1, "bob", 7, at + i + 1, 1, body, ...more]]);
+  return [9, at, at + count, items.flat()];
+}
+
+async function restarted(t: TestContext, store: MemoryStore): Promise<Agent> {
+  const agent = await openAgent(CREDENTIAL, new ScriptedPlatform(copyOf(store)), { suspended: true });
+  t.after(() => agent.close());
+  return agent;
+}
+
+/** Return the list that receives the agent's warnings. */
+function warnings(t: TestContext): string[] {
+  const lines: string[] = [];
+  t.mock.method(console, "warn", (line: string) => lines.push(line));
+  return lines;
+}
+
+/** Let time pass, while the station answers every PING. */
+async function idle(time: Time, socket: ScriptedSocket, seconds: number, end: number): Promise<void> {
+  for (let left = seconds; left > 0; ) {
+    const before = socket.frames.length;
+    left -= await time.pass(left, () => socket.frames.length > before);
+    if (socket.frames.slice(before).some(([kind]) => kind === PING)) await socket.say(pong(end));
+    if (left < 0.001) return;
+  }
+}
+
+test("no way of reading acknowledges, and close says so", async (t) => {
+  const logged = warnings(t);
+  const { agent, socket } = await attached(t);
+  await socket.say(mail("1", "2", "3", "4", "5", "6"));
+  const events = [await agent.receive(), ...(await agent.receiveMany(1))];
+  for await (const event of agent) if (events.push(event) === 4) break;
+  for await (const event of agent.drain()) if (events.push(event) === 6) break;
+  assert.deepEqual([shown(events), agent.status.unacknowledged], [["1", "2", "3", "4", "5", "6"], 6]);
+  await agent.close();
+  assert.match(logged.join("\n"), /^roamcast: ada: closed without 6 acknowledgements; call ack\(\)[^\n]*$/);
+});
+
+test("the option acknowledge accepts manual, and explains that auto is gone", async (t) => {
+  await attached(t, { acknowledge: "manual" });
+  await assert.rejects(attached(t, { acknowledge: "auto" as "manual" }), /remove the option.*call ack\(\)/);
+});
+
+test("Promise.all over a batch leaves exactly the hanging job, even if it has transferred its body", async (t) => {
+  warnings(t);
+  const { agent, store, socket } = await attached(t);
+  await socket.say(mail("one", "hangs", "three"));
+  const jobs = ((await agent.receiveMany(9)) as Message[]).map(async (event) => {
+    structuredClone(event.body, { transfer: [event.body.buffer as ArrayBuffer] });
+    if (event.text !== "hangs") await event.ack();
+  });
+  await Promise.all(jobs);
+  assert.deepEqual([agent.status.parked, agent.status.unacknowledged, formatOf(store)], [1, 0, 2]);
+  const next = await restarted(t, store);
+  assert.deepEqual([next.status.parked, next.status.inHand], [1, 1]);
+  assert.deepEqual(shown(await next.receiveMany(9)), ["hangs again"]);
+});
+
+test("parked events keep their order over several runs, and leave no record", async (t) => {
+  warnings(t);
+  const first = await attached(t);
+  await first.socket.say(mail("1", "2", "3"));
+  await (await first.agent.receiveMany(9))[2]?.ack();
+  const { agent, store, socket } = await attached(t, {}, copyOf(first.store));
+  await socket.say([9, 0, 2, [4, 5].flatMap((n) => [1, [1, n, "bob", 7, n, 1, latin1(`${n}`)]])]);
+  const events = await agent.receiveMany(9);
+  assert.deepEqual(shown(events), ["1 again", "2 again", "4", "5"]);
+  await agent.ack([events[3], events[0]] as AgentEvent[]);
+  assert.deepEqual(shown(await (await restarted(t, store)).receiveMany(9)), ["2 again", "4 again"]);
+  await agent.ack(events);
+  assert.deepEqual([[...store.records.keys()].filter((name) => name.startsWith("parked")), formatOf(store)], [[], 1]);
+});
+
+test("a list takes one write, a repeat and a live event none, and another agent's event is refused", async (t) => {
+  const { agent, store, socket } = await attached(t);
+  await socket.say(mail("one", "two"), [28, 2, [1, 1], "bob", 7, 1, "", 60e6, 1e15, EMPTY]);
+  const events = await agent.receiveMany(9);
+  const before = store.commits;
+  await events[2]?.ack();
+  await assert.rejects((await attached(t)).agent.ack(events), /events that this agent has delivered/);
+  assert.deepEqual([events[2]?.type, agent.status.unacknowledged], ["live", 2]);
+  await agent.ack(events.reverse());
+  await events[1]?.ack();
+  assert.deepEqual([store.commits - before, agent.status.unacknowledged, agent.status.parked], [1, 0, 0]);
+});
+
+test("a parked message waits for the station's clock, and is dropped if it has expired", async (t) => {
+  warnings(t);
+  const time = new Time(t);
+  const first = await attached(t);
+  await first.socket.say(many(0, 1, latin1("brief"), null, 1e15, 1e15 + 5e6));
+  await first.socket.say(many(1, 2, latin1("lasting"), null, 1e15, 1e15 + 60e6));
+  await (await first.agent.receiveMany(9))[2]?.ack();
+  await first.agent.close();
+  const platform = new ScriptedPlatform(first.store);
+  const agent = await openAgent(CREDENTIAL, platform);
+  t.after(() => agent.close());
+  await settle();
+  assert.equal(await agent.receive({ signal: abortedSoon() }).catch(() => "waits"), "waits");
+  await platform.socket.welcome();
+  time.freeze(6);
+  assert.deepEqual([shown(await agent.receiveMany(9)), agent.status.parked], [["lasting again"], 1]);
+});
+
+function abortedSoon(): AbortSignal {
+  const controller = new AbortController();
+  void settle().then(() => controller.abort());
+  return controller.signal;
+}
+
+for (const [limit, count, body] of [
+  ["events", 1000, latin1("secret")],
+  ["bytes", 42, new Uint8Array(200_000)],
+] as const) {
+  test(`the limit of parked ${limit} stops the delivery, but never an acknowledgement`, async (t) => {
+    const logged = warnings(t);
+    const time = new Time(t);
+    const { agent, store, socket } = await attached(t);
+    const step = limit === "bytes" ? 1 : 501;
+    for (let at = 0; at < count + 2; at += step) await socket.say(many(at, step, body));
+    await socket.say(many(count + 2, 1));
+    const events = await agent.receiveMany(count + 2);
+    await events.pop()?.ack();
+    assert.equal((await restarted(t, store)).status.parked, count + 1);
+    let next: AgentEvent | undefined;
+    void agent.receive().then((event) => (next = event));
+    await idle(time, socket, 31, count + 3);
+    assert.match(agent.status.problem ?? "", /^delivery has stopped/);
+    assert.deepEqual([next, logged.length], [undefined, 1]);
+    await agent.ack(events.slice(0, 2));
+    await settle();
+    assert.deepEqual([next?.type, agent.status.problem], ["message", null]);
+  });
+}
+
+for (const [window, frames, isFull] of [
+  ["is full of entries", [many(0, 512)], true],
+  ["is full of bytes", [0, 1, 2, 3].map((at) => many(at, 1, new Uint8Array(200_000))), true],
+  ["has room", [many(0, 511)], false],
+] as const) {
+  test(`after 30 s without ack, listeners and the log say whether the window ${window}`, async (t) => {
+    const logged = warnings(t);
+    const time = new Time(t);
+    const problems: (string | null)[] = [];
+    const { agent, socket } = await attached(t, { onStatus: ({ problem }) => problems.push(problem) });
+    await socket.say(...frames);
+    const events = await agent.receiveMany(999);
+    await idle(time, socket, 29.9, events.length);
+    assert.deepEqual([problems.filter(Boolean), logged], [[], []]);
+    await idle(time, socket, 0.2, events.length);
+    const problem = `delivery has stopped, and waits for ${events.length} acknowledgements; call ack() on each event when it is done`;
+    assert.equal(problems.at(-1), isFull ? problem : null);
+    await idle(time, socket, 60, events.length);
+    assert.deepEqual(logged, isFull ? [`roamcast: ada: ${problem}; the oldest is the message bob/7/1`] : []);
+    await agent.ack(events);
+    assert.equal(problems.at(-1), null);
+  });
+}
+
+test("a drain yields without waiting, and is complete only when its parked event is acknowledged too", async (t) => {
+  const { agent, socket } = await attached(t);
+  const [drain, events] = [agent.drain(), [] as AgentEvent[]];
+  const loop = (async () => {
+    for await (const event of drain) events.push(event);
+  })();
+  await socket.say(mail("one", "two"));
+  await events[1]?.ack();
+  for (let n = 0; n < 4; n++) await socket.say(pong(2));
+  assert.deepEqual([events.length, drain.complete, agent.status.state], [2, false, "open"]);
+  await events[0]?.ack();
+  while (!socket.isClosed) await socket.say(pong(2));
+  await loop;
+  assert.deepEqual([drain.complete, drain.problem], [true, null]);
+});
+
+const CAUSES: Record<string, (agent: Agent, socket: ScriptedSocket) => unknown> = {
+  "a station": (agent) => agent.networkChanged(),
+  "queued messages to be sent": (agent) => agent.send("bob", "x"),
+  "the backlog": () => {},
+  "2 acknowledgements; call ack() on each event when it is done": (_, socket) => socket.say(mail("one", "two")),
+};
+
+for (const [cause, prepare] of Object.entries(CAUSES)) {
+  test(`an unfinished drain says that it waited for ${cause}`, async (t) => {
+    const logged = warnings(t);
+    const time = new Time(t);
+    const { agent, socket } = await attached(t);
+    await prepare(agent, socket);
+    const drain = agent.drain({ timeout: 0.1 });
+    const loop = (async () => {
+      for await (const _ of drain);
+    })();
+    await time.pass(0.2);
+    await loop;
+    assert.deepEqual([drain.complete, drain.problem], [false, `the drain has ended while it waited for ${cause}`]);
+    assert.deepEqual(logged, cause.includes("ack()") ? [`roamcast: ada: ${drain.problem}`] : []);
+  });
+}
