@@ -28,7 +28,6 @@ from websockets.protocol import State
 from websockets.typing import Subprotocol
 
 from roamcast.mh_agent.network.proxy_choice import choose_proxy
-from roamcast.mh_agent.network.proxy_login import ProxyUrl
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.transport import web_link
 from roamcast.transport.forks import CloseOnFork
@@ -194,8 +193,7 @@ class Tunnel:
         return data
 
     async def _dial(self, opening: bytes) -> ClientConnection:
-        chosen = choose_proxy(self._relay, self._route_options.proxy)
-        proxy = None if chosen is None else ProxyUrl(chosen)
+        proxy = choose_proxy(self._relay, self._route_options.proxy)
         tls = self._route_options.tls
         self._is_at_proxy = proxy is not None
         if proxy is None or not proxy.lower().startswith("https:"):
@@ -235,7 +233,9 @@ class Tunnel:
         if isinstance(error, ConnectionClosed):
             return None if error.rcvd is None else REASONS.get(error.rcvd.code)
         if isinstance(error, InvalidProxyStatus):
-            return f"the HTTP proxy answered {error.response.status_code}"
+            status = error.response.status_code
+            remedy = "; check the login, which needs websockets 17.2 or newer if it is percent-encoded or not ASCII"
+            return f"the HTTP proxy answered {status}{remedy if status == 407 else ''}"
         if isinstance(error, InvalidProxy):  # its text has the URL, whose password may be anywhere
             return "the HTTP proxy's URL is invalid"
         if isinstance(error, InvalidStatus):

@@ -13,9 +13,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from examples.support.cluster import Cluster
 from examples.support.debian_packages import environment_for
@@ -186,10 +188,10 @@ def test_a_ban_spares_the_other_hosts_of_the_relay(group):
 
 def test_an_http_proxy_is_used_and_sees_only_ciphertext(group, stack, monkeypatch, caplog):
     caplog.set_level("DEBUG")
-    proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint, "ada:open sesame")))
+    proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint, "ada:open-sesame")))
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
-    monkeypatch.setenv("HTTPS_PROXY", f"http://ada:open%20sesame@{proxy.address}")
+    monkeypatch.setenv("HTTPS_PROXY", f"http://ada:open-sesame@{proxy.address}")
     options = {"via": "relay", "relays": ["ws://relay.invalid/"]}
     with group.agent("confidential", **options) as agent:
         echo(agent, b"attack at dawn")
@@ -209,12 +211,14 @@ def test_an_http_proxy_is_used_and_sees_only_ciphertext(group, stack, monkeypatc
     ],
     ids=["delimiters", "decoded once", "accents"],
 )
-def test_a_proxy_gets_the_decoded_login(group, stack, written, login):
+def test_a_proxy_gets_the_decoded_login_or_the_problem_names_the_version_for_it(group, stack, written, login):
     proxy = stack.enter_context(closing(ConnectProxy(group.relay.endpoint, login)))
-    with group.agent(
-        "guest", via="relay", relays=[group.relay.url], proxy=f"http://{written}@{proxy.address}"
-    ) as agent:
-        echo(agent)
+    options = {"via": "relay", "relays": [group.relay.url], "proxy": f"http://{written}@{proxy.address}"}
+    with group.agent("guest", wait=False, **options) as agent:
+        if Version(version("websockets")) >= Version("17.2"):
+            echo(agent)
+        else:
+            assert written not in problem(agent, "needs websockets 17.2 or newer")
 
 
 def test_a_proxy_needs_no_scheme_beside_a_socks_proxy_and_sees_a_user_agent(group, stack, monkeypatch):
