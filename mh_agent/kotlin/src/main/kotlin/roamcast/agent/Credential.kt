@@ -1,6 +1,7 @@
 package roamcast.agent
 
 import okhttp3.HttpUrl.Companion.toHttpUrlOrNull
+import okhttp3.ResponseBody.Companion.toResponseBody
 import roamcast.wire.KeyPair
 import roamcast.wire.Station
 import roamcast.wire.decodeKey
@@ -67,12 +68,12 @@ public class Credential private constructor(table: CredentialTable) {
         public fun parse(text: String): Credential = Credential(CredentialTable.parse(text))
 
         /**
-         * Reads the content of a credential file in UTF-8, or in the UTF-16 that Windows PowerShell writes.
+         * Reads the content of a credential file in UTF-8, or in UTF-16 with a byte order mark, as Windows saves it.
          *
          * @throws BadCredentialException The content is not a complete credential.
          */
         @JvmStatic
-        public fun parse(content: ByteArray): Credential = parse(String(content, charsetOf(content)))
+        public fun parse(content: ByteArray): Credential = parse(content.toResponseBody().string())
     }
 }
 
@@ -84,13 +85,6 @@ private fun relayOf(typed: String): String? {
     if (typed.length > URL_CHARS_MAX) return null
     val (scheme, rest) = RELAY_URL.matchEntire(typed.trim())?.destructured ?: return null
     return if ("http://$rest".toHttpUrlOrNull() == null) null else "${scheme.lowercase()}://$rest"
-}
-
-/** UTF-16 shows in the zero byte of the first character, which is ASCII and may follow a byte order mark. */
-private fun charsetOf(content: ByteArray) = when (content.indexOf(0)) {
-    0, 2 -> Charsets.UTF_16BE
-    1, 3 -> Charsets.UTF_16LE
-    else -> Charsets.UTF_8
 }
 
 private fun readRelays(table: CredentialTable): List<String> =

@@ -73,7 +73,11 @@ class CredentialTest {
             "issued = 2026-01-02T03:04:05Z\nlater.weight = 1.5\n$text\n[notes]\nname = true\nnone = []",
         ).forEach { assertComplete(Credential.parse(it)) }
         for (charset in listOf(Charsets.UTF_8, Charsets.UTF_16LE, Charsets.UTF_16BE)) {
-            for (mark in listOf("", "\ufeff")) assertComplete(Credential.parse((mark + text).toByteArray(charset)))
+            assertComplete(Credential.parse("\ufeff$text".toByteArray(charset)))
+        }
+        assertComplete(Credential.parse(text.toByteArray()))
+        for (charset in listOf(Charsets.UTF_16LE, Charsets.UTF_16BE)) {
+            assertRefused("save it as UTF-8") { Credential.parse(text.toByteArray(charset)) }
         }
     }
 
