@@ -274,7 +274,8 @@ def _show_timeline(options: argparse.Namespace) -> int:
 
 def _print(text: str) -> None:
     try:
-        print(text, flush=True)
+        encoding = sys.stdout.encoding or "utf-8"  # it may lack a character, such as that for "micro"
+        print(text.encode(encoding, "backslashreplace").decode(encoding), flush=True)
     except BrokenPipeError:  # the report is already on disk
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 

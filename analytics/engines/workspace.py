@@ -18,6 +18,7 @@ import pyarrow as pa
 from roamcast.analytics.engines.interface import Cluster, Engine, LineWriter, PartitionTask, Row, silent
 from roamcast.analytics.engines.stages import stage_of
 from roamcast.analytics.engines.steps import Step, all_steps, macros
+from roamcast.transport.plurals import counted
 
 GroupTask = tuple[Callable[[pa.Table], pa.Table], pa.Schema]
 """The function of a `groups` step, and the schema of its result."""
@@ -52,7 +53,7 @@ class StepRun:
 
     def text(self) -> str:
         """Describe the statement, which has just ended."""
-        rows = "" if self.rows is None else f"{self.rows:,} row{'s' * (self.rows != 1)}, "
+        rows = "" if self.rows is None else f"{counted(self.rows, 'row')}, "
         sql = re.sub(r"\s*\n", "\n", self.sql.strip())
         return f"-- {self.title}: {rows}{time.monotonic() - self.begun:.2f} s\n" + (f"{sql};\n" if sql else "")
 

@@ -16,9 +16,10 @@ from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, EXIT_CODES, VIOLATED
 from roamcast.analytics.overview.history import Day, group_of
 from roamcast.analytics.report import plots
-from roamcast.analytics.report.formatting import counted, duration, short
+from roamcast.analytics.report.formatting import duration, short
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.totals import Totals
+from roamcast.transport.plurals import counted
 
 PLOTTED_DAYS = 60
 

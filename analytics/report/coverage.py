@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from humanize import natural_list
+
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.doubts import Doubt
 from roamcast.analytics.model.tables import VIOLATION
-from roamcast.analytics.report.formatting import count, counted, listed, shown
+from roamcast.analytics.report.formatting import count, shown
 from roamcast.analytics.report.names import Names
+from roamcast.transport.plurals import counted
 
 LISTED_MAX = 100
 
@@ -87,7 +90,7 @@ def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
 
 
 def _reasons(numbers: Mapping[str, int], words: Mapping[str, str]) -> str:
-    return listed([f"{count(number)} {words[reason]}" for reason, number in numbers.items() if number])
+    return natural_list([f"{count(number)} {words[reason]}" for reason, number in numbers.items() if number])
 
 
 def _about_deliveries(content: Mapping[str, Any]) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
+from humanize import metric, precisedelta
+
 NAME_MAX, TEXT_MAX = 48, 600
 """The number of characters that are shown of a name and of a text."""
 
@@ -49,38 +51,18 @@ def count(number: float) -> str:
 
 
 def short(value: float) -> str:
-    """Abbreviate a number, such as 12 k or 3.4 M."""
-    for unit, letter in ((1_000_000_000, "G"), (1_000_000, "M"), (10_000, "k")):
-        if value >= unit:
-            unit = min(unit, 1_000) if letter == "k" else unit
-            return f"{value / unit:.3g} {letter}"
-    return f"{value:,.0f}"
-
-
-def counted(number: int, thing: str, things: str = "") -> str:
-    """Format a number with its noun, such as "1 host" or "2 hosts". `things` is an irregular plural."""
-    return f"{count(number)} {thing if number == 1 else things or thing + 's'}"
-
-
-def listed(parts: list[str]) -> str:
-    """Join parts as in "a, b and c"."""
-    return parts[0] if len(parts) == 1 else ", ".join(parts[:-1]) + " and " + parts[-1] if parts else ""
+    """Abbreviate a large number, such as 12.0 k or 3.40 M."""
+    return metric(value) if value >= 10_000 else count(value)
 
 
 def duration(us: float | None) -> str:
-    """Format microseconds, such as "12.0 ms" or "2 h 05 min". None gives a dash."""
+    """Format microseconds in one unit, such as "12.0 ms" or "2.08 hours". None gives a dash."""
     if us is None:
         return "–"
-    for limit, unit, name in ((1_000, 1, "µs"), (1_000_000, 1_000, "ms"), (60_000_000, 1_000_000, "s")):
-        if us < limit * 0.9995:
-            value = us / unit
-            return f"{value:.{0 if value >= 99.5 or unit == 1 else 1 if value >= 9.95 else 2}f} {name}"
-    minutes, seconds = divmod(round(us / 1_000_000), 60)
-    hours, minutes = divmod(minutes, 60)
-    days, hours = divmod(hours, 24)
-    if days:
-        return f"{days} d {hours:02} h"
-    return f"{hours} h {minutes:02} min" if hours else f"{minutes} min {seconds:02} s"
+    if (seconds := us / 1_000_000) < 60:
+        return metric(seconds, "s")
+    unit = "minutes" if seconds < 3_600 else "hours" if seconds < 86_400 else "days"
+    return precisedelta(seconds, unit, suppress=("months", "years"))
 
 
 def share(part: float | None) -> str:

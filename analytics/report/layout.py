@@ -13,6 +13,7 @@ from typing import Any
 from jinja2 import Environment, FunctionLoader, StrictUndefined
 
 from roamcast.analytics.report import formatting
+from roamcast.transport.plurals import counted
 
 LATENCY_KEYS = {"p50": "p50 online", "p99": "p99 online", "offline": "p99 with time offline"}
 """The lines of a chart of latencies, by CSS class."""
@@ -49,7 +50,7 @@ def _templates() -> Environment:
     )
     formats = (
         formatting.count,
-        formatting.counted,
+        counted,
         formatting.duration,
         formatting.instant,
         formatting.share,

@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, shown
+from roamcast.analytics.report.formatting import NAME_MAX, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.positions import Positions, SendInfo
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, TOPIC_KINDS, Kind
+from roamcast.transport.plurals import counted
 
 _OVERTAKEN = "{who} received {message} only after {other}"
 _MISSED = "{who} missed {message}"

@@ -8,9 +8,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from humanize import natural_list
+
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.ids import topic_text
-from roamcast.analytics.report.formatting import NAME_MAX, listed, shown
+from roamcast.analytics.report.formatting import NAME_MAX, shown
 from roamcast.middleware.model.rows import HOST_BITS, PRESENCE, PRESENCE_PREFIX, WILDCARD
 from roamcast.middleware.model.topics import HOST_PLACEHOLDER
 
@@ -76,7 +78,9 @@ class Names:
             slot, aside = int(mention["slot"]), mention["aside"] or ""
             return f"station {self.station(slot)}{'' if aside == f' ({self.stations.get(slot)})' else aside}"
         if mention["slots"]:
-            return "stations " + listed([self.station(int(slot)) for slot in re.findall(r"\d+", mention["slots"])])
+            return "stations " + natural_list(
+                [self.station(int(slot)) for slot in re.findall(r"\d+", mention["slots"])]
+            )
         if mention["present"]:
             return f"the presence of host {self._host(mention['present'])}"
         number = int(mention["topic"] or 0) or int(mention["family"] or 0) << HOST_BITS

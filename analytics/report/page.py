@@ -14,10 +14,11 @@ from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots, retention
 from roamcast.analytics.report.coverage import describe
-from roamcast.analytics.report.formatting import counted, duration, short
+from roamcast.analytics.report.formatting import duration, short
 from roamcast.analytics.report.kinds import CAUSES, Kind, heading_count, kind_of
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.names import Names
+from roamcast.transport.plurals import counted
 
 Json = Mapping[str, Any]
 

@@ -10,8 +10,9 @@ from tabulate import tabulate
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
-from roamcast.analytics.report.formatting import counted, duration, sentence, share, shown
+from roamcast.analytics.report.formatting import duration, sentence, share, shown
 from roamcast.analytics.report.kinds import heading_count, kind_of
+from roamcast.transport.plurals import counted
 
 HOSTS = 10
 """The number of hosts that are shown."""

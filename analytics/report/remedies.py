@@ -8,10 +8,12 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from humanize import natural_list
+
 from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE, SHORT_COUNTS
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.report.formatting import listed, shown
+from roamcast.analytics.report.formatting import shown
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.storage.locations import Location
@@ -112,7 +114,7 @@ class Remedies:
         if 0 in slots or len(slots) > STATIONS_MAX or rows[0]["kind"] not in CAUSES:
             return "every station"
         stations = [self._names.station(slot) for slot in slots]
-        return f"{'station' if len(slots) == 1 else 'stations'} {listed(stations)}"
+        return f"{'station' if len(slots) == 1 else 'stations'} {natural_list(stations)}"
 
 
 def _destination(path: str, group: str) -> str:

@@ -11,12 +11,14 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from humanize import natural_list
+
 from roamcast.analytics.model.days import is_day
 from roamcast.analytics.model.tables import VIOLATION
 from roamcast.analytics.model.verdict import EXIT_CODES, VIOLATED
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night, key_of
-from roamcast.analytics.report.formatting import counted, listed
+from roamcast.transport.plurals import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,7 @@ def with_reopened(summary: dict[str, Any], reopened: Sequence[ReopenedDay]) -> d
     others = [f"{each.day} is {each.verdict}" for each in reopened if not each.new_violations]
     if violated:
         result["verdict"] = VIOLATED
-        result["sentence"] = f"Late logs show {listed(violated)}. {result['sentence']}"
+        result["sentence"] = f"Late logs show {natural_list(violated)}. {result['sentence']}"
     if others:
-        result["sentence"] += f" With late logs, {listed(others)}."
+        result["sentence"] += f" With late logs, {natural_list(others)}."
     return result

@@ -7,7 +7,8 @@ from typing import Any
 
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.nights import Night
-from roamcast.analytics.report.formatting import counted, instant
+from roamcast.analytics.report.formatting import instant
+from roamcast.transport.plurals import counted
 
 
 def settled(night: Night) -> dict[str, Any]:

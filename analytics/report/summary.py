@@ -15,6 +15,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from humanize import natural_list
+
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.discards import CAUSES as DISCARD_CAUSES
@@ -26,7 +28,7 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import coverage
 from roamcast.analytics.report.figures import Figures
-from roamcast.analytics.report.formatting import NAME_MAX, counted, listed, shown
+from roamcast.analytics.report.formatting import NAME_MAX, shown
 from roamcast.analytics.report.kinds import CAUSES, EVIDENCE, kind_of
 from roamcast.analytics.report.leads import lead
 from roamcast.analytics.report.names import Names
@@ -34,6 +36,7 @@ from roamcast.analytics.report.positions import Positions
 from roamcast.analytics.report.remedies import Remedies
 from roamcast.analytics.report.reopened import ReopenedDay, with_reopened
 from roamcast.middleware.model.delivery_log import CAUSES as MISS_CAUSES
+from roamcast.transport.plurals import counted
 from roamcast.transport.url_secrets import redact_urls, secrets_of
 
 SCHEMA = 1
@@ -267,7 +270,7 @@ def _assurance(covered: Mapping[str, Any]) -> str:
 def _violated(when: str, content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:
     kinds = content["counts"]["findings"][VIOLATION]
     total = sum(kinds.values())
-    what = listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in kinds.items()])
+    what = natural_list([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in kinds.items()])
     broken = [row for row in rows if row["severity"] == VIOLATION]
     stations = [names.station(slot) for slot in sorted({row["station"] for row in broken} - {0})]
     hosts = [shown(host, 48) for host in sorted({row["host"] for row in broken} - {""})]
@@ -293,12 +296,14 @@ def _discarded(discards: Sequence[Mapping[str, Any]]) -> str:
     ]
     if rest := discards[3:]:
         parts.append(f"{sum(row['count'] for row in rest):,} in {counted(len(rest), 'other backlog')}")
-    return f"{counted(total, 'waiting message')}: {listed(parts)}"
+    return f"{counted(total, 'waiting message')}: {natural_list(parts)}"
 
 
 def _some(noun: str, names: list[str]) -> str:
     """Name up to three stations or hosts, and count more."""
-    return counted(len(names), noun) if len(names) > 3 else f"{noun}{'s' if len(names) > 1 else ''} {listed(names)}"
+    return (
+        counted(len(names), noun) if len(names) > 3 else f"{noun}{'s' if len(names) > 1 else ''} {natural_list(names)}"
+    )
 
 
 def _missing_at(content: Mapping[str, Any]) -> bool:
@@ -311,7 +316,7 @@ def _why(content: Mapping[str, Any]) -> str:
     if not missing["count"]:
         if causes := [doubt["witness"] for doubt in content["coverage"]["doubts"] if doubt["affects_day"]]:
             return shown(causes[0], 300) + (", among other doubts" if len(causes) > 1 else "")
-        return listed([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
+        return natural_list([f"{kind_of(kind).title.lower()} ({number:,})" for kind, number in undecided.items()])
     cause = missing["list"][0]
     others = undecided[cause["kind"]] - 1 if cause["kind"] in CAUSES else 0
     return shown(cause["witness"], 300) + (f", and {others:,} more like it" if others else "")
@@ -345,7 +350,7 @@ def describe_evidence(report: Report) -> dict[str, Any]:
         )
     restarted = sorted({report.roster.names[row["client"]] for row in report.workspace.fetch("restarted_clients")})
     if restarted:
-        who = listed([shown(name, NAME_MAX) for name in restarted]) if len(restarted) <= 3 else "see report.json"
+        who = natural_list([shown(name, NAME_MAX) for name in restarted]) if len(restarted) <= 3 else "see report.json"
         text += (
             f" {counted(len(restarted), 'host')} began anew with StateLost ({who}); no log shows whether the device "
             "had lost its state or a station reset it wrongly."

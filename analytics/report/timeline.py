@@ -13,6 +13,7 @@ from itertools import chain
 from typing import NamedTuple
 
 import pyarrow as pa
+from humanize import natural_list
 from tabulate import tabulate
 
 from roamcast.analytics.derived.phases import Timeline
@@ -22,13 +23,14 @@ from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text
 from roamcast.analytics.model.kept_tables import FOR_TIMELINES
-from roamcast.analytics.report.formatting import NAME_MAX, counted, instant, listed, shown
+from roamcast.analytics.report.formatting import NAME_MAX, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind
+from roamcast.transport.plurals import counted
 
 LINES_MAX = 200
 """The number of a host's sent, received and pending messages that are listed, each."""
@@ -110,7 +112,7 @@ class Timelines:
         return _joined(
             f"Message {slot}:{n}: {self._described(entries[0])}",
             self._table(events),
-            f"Still pending for {listed(pending)}." if pending else "Pending for no host.",
+            f"Still pending for {natural_list(pending)}." if pending else "Pending for no host.",
             self._findings(self._workspace.fetch("message_findings")),
         )
 

@@ -14,7 +14,7 @@ from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.errors import InvalidHosts, UsageError
 from roamcast.transport.identity.curve import is_key
 from roamcast.transport.identity.toml_files import NAME as NAME_PATTERN
-from roamcast.transport.text_files import TextError, decode_text
+from roamcast.transport.text_files import TextError, checked_text
 from roamcast.transport.values import tidy
 
 SEPARATORS: Final = ",;\t|"
@@ -36,6 +36,7 @@ OTHER_HEADING: Final = re.compile(
 NO_KEY: Final = re.compile(r"[0-9A-Fa-f:-]+|[^a-z]+|[^A-Z]+|https?://.*|[\w.+-]+@[\w-]+(\.[\w-]+)*\.[a-z]{2,}")
 TITLES_MAX: Final = 2
 """The most rows that look like names and may be a title. With more, the row `name` is probably a host."""
+ENCODINGS: Final = ["utf_8", "utf_16", "utf_32", "cp1252"]
 WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 
 Row = tuple[int, list[str]]
@@ -62,7 +63,7 @@ def read_host_list(source: str | os.PathLike[str] | bytes) -> list[NewHost]:
         content = source if isinstance(source, bytes) else Path(source).read_bytes()
         if content.startswith(WORKBOOKS):
             raise TextError("is a workbook: save it as CSV")
-        hosts = _parse(decode_text(content, fallback="cp1252"))
+        hosts = _parse(_decode(content))
     except OSError as error:
         raise UsageError(f"{label} cannot be read: {error.strerror}") from error
     except TextError as error:
@@ -70,6 +71,16 @@ def read_host_list(source: str | os.PathLike[str] | bytes) -> list[NewHost]:
     if not hosts:
         raise UsageError(f"{label} names no host")
     return hosts
+
+
+def _decode(content: bytes) -> str:
+    from charset_normalizer import from_bytes  # not at the top, so that short commands start quickly
+
+    # The library rates how much a sample resembles prose. Keys do not, so the sample is as small as possible.
+    match = from_bytes(content, steps=1, chunk_size=1, cp_isolation=ENCODINGS).best()
+    if match is None:
+        raise TextError("has an unknown encoding: save it as UTF-8")
+    return checked_text(str(match))
 
 
 def _parse(text: str) -> list[NewHost]:

@@ -11,7 +11,6 @@ from typing import Final
 
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.changes import warn, warn_if_incomplete
-from roamcast.mss_station.cli.output import counted
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import DirectoryInUse, UsageError
 from roamcast.mss_station.setup.backup import write_backup
@@ -24,6 +23,7 @@ from roamcast.mss_station.store import read_incomplete
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.markers import command_for, quoted
 from roamcast.transport.plain_text import printable
+from roamcast.transport.plurals import counted
 from roamcast.transport.wire.invitation import parse
 
 NEW_STATION: Final = (

@@ -14,7 +14,7 @@ from typing import Final
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.bridge import VARIABLE
 from roamcast.mss_station.cli.changes import warn_if_incomplete
-from roamcast.mss_station.cli.output import ExitCode, Result, counted
+from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.cli.overview import HELP_WIDTH, SUMMARIES
 from roamcast.mss_station.config.settings import FAILOVER
 from roamcast.mss_station.doctor.availability import check_availability
@@ -24,6 +24,7 @@ from roamcast.mss_station.doctor.findings import Check, Finding, Group
 from roamcast.mss_station.doctor.resources import check_resources
 from roamcast.mss_station.setup.tokens import read_tokens
 from roamcast.transport.plain_text import printable
+from roamcast.transport.plurals import counted
 from roamcast.transport.values import tidy
 
 ALWAYS_MET: Final = (FAILOVER, "backlog-expiry")

@@ -19,12 +19,13 @@ from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.admin.hosts import Enrolment, Removal
 from roamcast.mss_station.cli.arguments import KEY_OPTION, RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt, warn, warn_if_incomplete
-from roamcast.mss_station.cli.output import ExitCode, counted, format_table
+from roamcast.mss_station.cli.output import ExitCode, format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.profiles import TRUSTED
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import InvalidHosts, UsageError
 from roamcast.transport.plain_text import printable
+from roamcast.transport.plurals import counted
 from roamcast.transport.values import read_count, read_duration
 
 STANDARD_STREAM: Final = Path("-")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
-from roamcast.mss_station.cli.output import ExitCode, Result, counted, format_table, format_time
+from roamcast.mss_station.cli.output import ExitCode, Result, format_table, format_time
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import LOGS
@@ -27,6 +27,7 @@ from roamcast.mss_station.store.failures import damaged
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationInfo, write_new
 from roamcast.transport.errors import DecodeError
+from roamcast.transport.plurals import counted
 from roamcast.transport.segment import read_segment
 from roamcast.transport.segment.tail import decode_tail
 

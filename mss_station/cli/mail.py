@@ -21,7 +21,7 @@ from roamcast.mss_station.cli.arguments import (
     add_group,
     check_station_directory,
 )
-from roamcast.mss_station.cli.output import ExitCode, counted
+from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
@@ -29,6 +29,7 @@ from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlConnect
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
+from roamcast.transport.plurals import counted
 from roamcast.transport.values import seconds_argument
 
 SIGNAL_POLL_S: Final = 0.25

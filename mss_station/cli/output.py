@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from enum import IntEnum
 from typing import NamedTuple
 
+from humanize import naturalsize
 from tabulate import tabulate
 
 from roamcast.middleware.errors import Error
@@ -64,19 +65,8 @@ def format_time(wall: int) -> str:
 
 
 def format_bytes(count: int | None) -> str:
-    """Format a size in whole binary units, or "?" for an unknown one."""
-    if count is None:
-        return "?"
-    for unit in ("B", "KiB", "MiB"):
-        if count < 1_024:
-            return f"{count} {unit}"
-        count //= 1_024
-    return f"{count} GiB"
-
-
-def counted(count: int, noun: str, plural: str = "") -> str:
-    """Return "1 message" or "2 messages". Pass `plural` for a noun whose plural is irregular."""
-    return f"{count} {noun if count == 1 else plural or noun + 's'}"
+    """Format a size in binary units, or "?" for an unknown one."""
+    return "?" if count is None else naturalsize(count, binary=True)
 
 
 def write(line: str) -> None:

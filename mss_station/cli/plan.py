@@ -9,12 +9,13 @@ from typing import Final
 
 from roamcast.middleware.fifo_broadcast.cluster_costs import Load, controls_under_load, gain, load, pairs, size_of
 from roamcast.mss_station.cli.arguments import Commands, add_command
-from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.cluster_syntax import FLAT, Clusters
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.limits import SLOT_MAX
+from roamcast.transport.plurals import counted
 from roamcast.transport.values import count_argument
 
 # The measured default of F; see docs/internals/clusters.md.

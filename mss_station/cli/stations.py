@@ -8,13 +8,14 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
-from roamcast.mss_station.cli.output import counted, format_table
+from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.mss_station.system.markers import quoted
+from roamcast.transport.plurals import counted
 
 # Templates for the output of `retire`, filled in from the station's answer.
 RETIRING: Final = """\

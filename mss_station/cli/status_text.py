@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from roamcast.mss_station.cli.output import counted, format_bytes, format_table, format_time
+from roamcast.mss_station.cli.output import format_bytes, format_table, format_time
 from roamcast.mss_station.cli.status_hosts import Names, host_lines, hosts_section, station_names
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.plain_text import printable
+from roamcast.transport.plurals import counted
 
 ROWS_SHOWN: Final = 40
 """The most rows of a table, or lines of a list, in the text form. `--json` is complete."""

@@ -97,7 +97,7 @@ def test_the_commands_send_print_and_acknowledge(
     assert station.receive(0) is None
     code, _, error = run("mail", "read", second)
     assert code == 3 and "is read by the program in which this station runs" in error
-    assert "no reader" in run("status", first)[1] and "0 unread (0 B of 64 MiB)" in run("status", second)[1]
+    assert "no reader" in run("status", first)[1] and "0 unread (0 Bytes of 64.0 MiB)" in run("status", second)[1]
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:

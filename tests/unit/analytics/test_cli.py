@@ -53,6 +53,13 @@ def report(logs: Path, day: str = DAY) -> dict[str, object]:
     return found
 
 
+def test_characters_that_the_terminal_lacks_are_escaped(logs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with (logs.parent / "printed").open("w", encoding="latin-1") as terminal:
+        monkeypatch.setattr(cli.sys, "stdout", terminal)
+        assert audit(logs, "--date", DAY, "--out", str(logs.parent / "\u03bc")) == 0
+    assert "/\\u03bc/" in (logs.parent / "printed").read_text("latin-1")
+
+
 def test_a_clean_day(logs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(logs, "--date", DAY) == 0
     printed = capsys.readouterr().out

@@ -308,8 +308,9 @@ def test_untrusted_text_has_no_control_characters() -> None:
 
 def test_durations_in_words() -> None:
     values = {
-        0: "0 µs", 999: "999 µs", 1_000: "1.00 ms", 12_345: "12.3 ms", 123_456: "123 ms", 999_700: "1.00 s",
-        59_990_000: "1 min 00 s", 61_000_000: "1 min 01 s", 3_720_000_000: "1 h 02 min", 90_000_000_000: "1 d 01 h",
+        0: "0.00 s", 999: "999 \u03bcs", 1_000: "1.00 ms", 12_345: "12.3 ms", 123_456: "123 ms",
+        999_700: "1.00 s", 59_990_000: "60.0 s", 61_000_000: "1.02 minutes", 3_720_000_000: "1.03 hours",
+        90_000_000_000: "1.04 days", 400 * 86_400_000_000: "400 days",
     }  # fmt: skip
     assert {us: duration(us) for us in values} == values
     assert duration(None) == "–"

@@ -13,8 +13,10 @@ LIBRARIES = {
     "mh_agent": {"zmq", "cbor2", "websockets", "certifi"},
     "mss_station": {
         "zmq",
+        "charset_normalizer",
         "cryptography",
         "fsspec",
+        "humanize",
         "prometheus_client",
         "standardwebhooks",
         "tabulate",
@@ -29,6 +31,7 @@ LIBRARIES = {
     "analytics": {
         "pyspark",
         "duckdb",
+        "humanize",
         "jinja2",
         "fsspec",
         "pyarrow",

@@ -34,17 +34,23 @@ def test_a_missing_format_is_not_blamed_on_another_release(content: bytes) -> No
         parse_table(content, "ada.toml")
 
 
-def test_another_encoding_needs_a_fallback_and_its_error_omits_the_content() -> None:
-    content = "secret\nZoë\n".encode("cp1252")
-    assert decode_text(content, fallback="cp1252") == "secret\nZoë\n"
-    with pytest.raises(TextError, match=r"^is not valid UTF-8 text \(line 2\): save it as UTF-8$") as caught:
+@pytest.mark.parametrize(
+    ("content", "encoding"),
+    [
+        (b"secret\nZo\xeb\n", "UTF-8"),
+        (b"\xef\xbb\xbfsecret\n\xeb\n", "UTF-8"),
+        ("secret\nZoë".encode("utf-16")[:-1], "UTF-16"),
+    ],
+)
+def test_the_error_for_invalid_bytes_omits_the_content(content: bytes, encoding: str) -> None:
+    with pytest.raises(TextError, match=rf"^is not valid {encoding} text \(line 2\): save it as UTF-8$") as caught:
         decode_text(content)
     assert caught.value.__context__ is None
 
 
-def test_a_binary_file_is_not_text_even_with_a_fallback() -> None:
+def test_a_binary_file_is_not_text() -> None:
     with pytest.raises(TextError, match="not a text file"):
-        decode_text(b"PK\x03\x04\x14\0\0\0\xff", fallback="cp1252")
+        decode_text(b"PK\x03\x04\x14\0\0\0")
 
 
 @pytest.mark.parametrize(

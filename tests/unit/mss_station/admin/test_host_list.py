@@ -27,6 +27,19 @@ def test_a_table_is_read_however_it_was_saved(content: bytes) -> None:
     assert hosts == [("ann", None, ()), ("007", KEY, ("crew", "night"))]
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32", "cp1252"])
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [("ann\xa0\r\n", None), ("\xa0ann\r\n", None), (f"name,public_key,price\r\nann,{KEY},5 €\r\n", KEY)],
+)
+def test_a_short_list_that_is_unlike_prose_is_read(text: str, key: str | None, encoding: str) -> None:
+    assert [(host.name, host.public_key) for host in read_host_list(text.encode(encoding))] == [("ann", key)]
+
+
+def test_utf_8_is_not_taken_for_a_code_page() -> None:
+    assert [host.name for host in read_host_list("name,owner\r\nann\u200b,김\r\n".encode())] == ["ann"]
+
+
 @pytest.mark.parametrize(
     "content", [b"\n\nann\n#eve\n bob \r\n", b"Phones\nname\nann\n\nbob", b'\n,\n"ann",\n,\nbob,\n']
 )
@@ -41,6 +54,8 @@ def test_a_list_of_names_keeps_its_line_numbers(content: bytes, tmp_path: Path) 
         (b"", "is empty"),
         (b"name,groups\n", "names no host"),
         (b"PK\x03\x04\x14", "is a workbook: save it as CSV"),
+        (b"ann\x81\n", "unknown encoding: save it as UTF-8"),
+        ("ann\n".encode("utf-16-le"), "zero bytes; save it as UTF-8"),
         (b"ann,crew\n", "none is headed `name`"),
         (b"Host\nann\n", "put the heading `name` above"),
         (b"ann\nbob\ncyd\nname\neve\n", "names above the heading in line 4"),
