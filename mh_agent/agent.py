@@ -17,8 +17,9 @@ from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import Request
 from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
+from roamcast.mh_agent.delivery.readers import current_caller
 from roamcast.mh_agent.delivery.sending import is_live
-from roamcast.mh_agent.delivery.stack_walk import guess_reader, in_signal_handler
+from roamcast.mh_agent.delivery.signal_handlers import in_signal_handler
 from roamcast.mh_agent.drain import Drain
 from roamcast.mh_agent.driver import POLL_S, finite
 from roamcast.mh_agent.errors import AgentClosed
@@ -35,6 +36,7 @@ from roamcast.mh_agent.options import (
     check_limit,
     check_no_secret,
     check_sync,
+    event_list,
     locate_state,
     settings_with,
     topic_kind,
@@ -62,7 +64,7 @@ class Agent:
     in causal order. Creating one does not wait for the network. All methods are thread-safe.
 
     As a context manager it calls `close` on exit. Iterating over it yields events until it is closed or the host has
-    left.
+    left. Call `event.ack()` when an event is done; one that is not acknowledged comes again in the next run.
 
     The agent logs to `roamcast.mh_agent.agent`, and its journal to `roamcast.transport.witness`. Its errors never quote
     a credential or a key, so they are safe to log.
@@ -71,8 +73,8 @@ class Agent:
         file: The credential that `mss-station hosts enrol` wrote: its path, or its content (which requires `state`).
         state: The path of the state file, or a `StateStore`. The default is the credential's path with the suffix
             `.state`. None keeps no state: the host is ephemeral, and expires a minute after its connection ends.
-        acknowledge: `"auto"` acknowledges an event when its reader asks for the next one, ends its `reader` block, or
-            closes the agent without an exception. `"manual"` leaves that to `event.ack()`.
+        acknowledge: Whether a `reader` block acknowledges its events (`"auto"`), or leaves that to `event.ack()`
+            (`"manual"`). Outside a block, only `ack` acknowledges.
         on_status: Called with `status` when its `state`, `station`, `waiting`, `problem`, `key_refused`, `epoch` or
             `incarnation` changes. The calls run in order in a thread of their own, and may block and use any method of
             the agent. Their exceptions are logged. The first call can come before `Agent(...)` has returned.
@@ -163,7 +165,7 @@ class Agent:
             self.close()
 
     def __iter__(self) -> Iterator[Event]:
-        # Not `self`: `yield from` calls `close` on its iterator when the consumer fails, which would acknowledge.
+        # Not `self`: `yield from` calls `close` on its iterator when the consumer fails, which would close the agent.
         return iter(self.__next__, None)
 
     def __next__(self) -> Event:
@@ -500,27 +502,26 @@ class Agent:
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[None]:
-        """Return a context manager whose block is one reader: receive events inside it, and handle them there.
+        """Return a context manager for code that handles its events one by one, without calling `ack`.
 
-        If an exception leaves the block, its unacknowledged events are delivered again, to any reader. If it ends
-        normally, they are acknowledged in auto mode. The block extends to tasks and calls of `asyncio.to_thread` that
-        start inside it, so give each concurrent worker a block of its own.
+        The block acknowledges an event when it asks for the next one, or ends normally. If an exception leaves it, its
+        unacknowledged events are delivered again at once. With `acknowledge="manual"` it does only the latter.
 
-        - A block belongs to one agent. Blocks can be nested, and the innermost one is the reader.
+        - Do not hand a block's events to other threads or tasks. If one of those calls `ack` for an event that the
+          block has acknowledged, both that call and the block raise `LocalProtocolError`.
+        - The block extends to tasks and calls of `asyncio.to_thread` that start inside it, so give each concurrent
+          worker a block of its own.
+        - A block belongs to one agent. Blocks can be nested, and the innermost one counts.
         - A cancellation counts as an exception. An exception that you catch inside the block counts as handled.
         - A task that outlives its block is no longer part of it. If a `receive` is still waiting when its block ends,
           its event is delivered again.
-        - `close` inside a block acknowledges the block's events in auto mode, unless an exception is being handled. If
-          another reader closes the agent, a busy block has 1 s to finish.
-        - In manual mode, all readers that have ended normally count as one. A loop that fetches its events through
-          short-lived readers can therefore acknowledge a batch by its last event.
         """
         runtime = self._runtime
         with runtime.blocks.enter(lambda block: runtime.receiver.end_block(block, runtime.deliveries)):
             yield
 
     def receive(self, timeout: float | None = None) -> Event | None:
-        """Return the next event. In auto mode this acknowledges the caller's previous event.
+        """Return the next event. Call its `ack` when it is done.
 
         Args:
             timeout: Seconds to wait; None waits indefinitely.
@@ -538,8 +539,7 @@ class Agent:
     def receive_many(self, limit: int, timeout: float | None = None) -> list[Event]:
         """Wait for the next event, and return it together with those that have already arrived behind it.
 
-        In auto mode the caller's next call or normal `close` acknowledges the whole batch. In manual mode, `ack` on its
-        last event does. A live message is within its deadline when the call returns.
+        `ack` acknowledges the whole list with one write. A live message is within its deadline when the call returns.
 
         Args:
             limit: The largest number of events to return; at least 1.
@@ -557,6 +557,18 @@ class Agent:
         check_limit(limit)
         return self._receive(limit, timeout)
 
+    def ack(self, event: Event | Iterable[Event]) -> None:
+        """Acknowledge one event or several, as `event.ack()` does for each, but with one write.
+
+        Args:
+            event: An event, or events in any order, such as the result of `receive_many`.
+
+        Raises:
+            TypeError: `event` holds something that is not an event. Nothing is acknowledged then.
+            Error: As for `event.ack()`.
+        """
+        self._runtime.receiver.acknowledge(event_list(event), current_caller())
+
     def _receive(self, limit: int, timeout: float | None) -> list[Event]:
         end = None if timeout is None else time.monotonic() + timeout
         request = self._request()
@@ -571,29 +583,31 @@ class Agent:
     def drain(self, timeout: float = 30.0) -> Drain:
         """Attach, yield all waiting events, send all queued messages, and suspend.
 
-        Use it for a push notification in a program that has no other reader; an open app calls `catch_up` instead.
+        Use it for a push notification in a program that receives nowhere else; an open app calls `catch_up` instead.
         Simultaneous drains take turns, so that the events keep their order, and the last one to end suspends.
 
         The drain ends with the events that were waiting once it had attached and sent the queued messages, however many
-        arrive later. `suspend` ends it at once. After `resume`, or if the loop is left early, the agent stays attached.
+        arrive later. It waits until its events are acknowledged, so call `ack` inside the loop or in another thread.
+        `suspend` ends it at once. After `resume`, or if the loop is left early, the agent stays attached.
 
         Args:
             timeout: Seconds after which the iteration ends and the agent suspends, even if it has not finished.
 
         Returns:
-            An iterator of events. Its `complete` attribute is True once it has ended without a timeout.
+            An iterator of events. Its `complete` attribute is True once it has ended without a timeout. Otherwise
+            `problem` says what it was waiting for.
         """
         drain = DrainProgress(timeout)
-        return Drain(self._drain(drain), drain.watch_loop)
+        return Drain(self._drain(drain), drain)
 
     def _drain(self, drain: DrainProgress) -> Generator[Event, None, bool]:
         life_cycle = self._runtime.life_cycle
         try:
-            while (step := life_cycle.next_step(drain, self._request(), guess_reader())) != "end":
+            while (step := life_cycle.next_step(drain, self._request())) != "end":
                 if step == "wait":
                     self.wait_for(lambda: False, POLL_S)
                 elif (event := self.receive(POLL_S)) is not None:
-                    drain.event = event
+                    drain.note_yielded(event)
                     yield event
                 else:
                     life_cycle.probe(drain)
@@ -602,10 +616,10 @@ class Agent:
             drain.drop()
 
     def catch_up(self, timeout: float = 30.0) -> bool:
-        """Wait until the application's readers have handled all waiting events, and all queued messages are sent.
+        """Wait until the application has acknowledged all waiting events, and all queued messages are sent.
 
-        Use it for a push notification while a reader runs in another thread. It takes no event itself, so their order
-        is kept. An attached agent stays attached. A suspended one attaches, and is suspended again afterwards unless
+        Use it for a push notification while another thread receives. It takes no event itself, so their order is
+        kept. An attached agent stays attached. A suspended one attaches, and is suspended again afterwards unless
         `resume` was called meanwhile. Any number of calls can overlap.
 
         Args:
@@ -629,7 +643,7 @@ class Agent:
         return drain.is_complete
 
     def _request(self) -> Request:
-        return Request(self._runtime.blocks.current() or guess_reader(), sys.exception(), self._runtime.deliveries)
+        return Request(self._runtime.blocks.current(), current_caller(), sys.exception(), self._runtime.deliveries)
 
     # ---- the link ----
 
@@ -732,7 +746,7 @@ class Agent:
         | `state` | `off` (suspended), `attaching`, `paused` (between attempts), `open` or `ended`. |
         | `station`, `stations` | The id of the current station or None; the ids of all known stations. |
         | `via` | `direct` or `relay` while a connection is established, or None. |
-        | `problem` | The reason why the last attempt failed or the session is stalled, or None. |
+        | `problem` | The reason why the last attempt failed or the session or delivery is stalled, or None. |
         | `key_refused` | True from a station's refusal of the key until the next session. If it lasts, enrol again. |
         | `waiting` | `reason`, `station` and `since` (Unix microseconds) while a station asks to wait, or None. |
         | `outbox` | Messages that no station has stored yet. |
@@ -776,15 +790,16 @@ class Agent:
     def close(self, timeout: float | None = None, *, acknowledge: bool = True) -> None:
         """Wait for queued messages to be sent, detach and release the state. The host stays a member.
 
-        In auto mode this acknowledges the caller's last event, unless an exception is being handled.
-        Messages that are still queued are sent by the next run. The call waits up to 5 s for callbacks that are still
-        due, and a callback may itself call it. Closing twice does nothing.
+        Other threads and tasks get 1 s to acknowledge the events that they have received. Events that stay
+        unacknowledged are logged, and come again in the next run, which also sends the messages that are still queued.
+        The call waits up to 5 s for callbacks that are still due, and a callback may itself call it. Closing twice does
+        nothing.
 
         Args:
             timeout: Seconds to wait for queued messages. By default the wait lasts while the link makes progress,
                 30 s at most, and ends at once if every station refuses the connection.
-            acknowledge: False leaves the caller's events unacknowledged; other readers still finish theirs. Pass it in
-                a signal handler or an exit handler, which cannot know whether the last event was finished.
+            acknowledge: Inside a `reader` block, the call acknowledges the block's events, unless it runs during an
+                exception or in a signal handler. False leaves them unacknowledged in any case.
 
         Raises:
             StateWriteError: The final acknowledgements could not be saved. The agent is closed nevertheless.

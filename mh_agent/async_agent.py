@@ -4,8 +4,8 @@ Everything that takes the agent's lock may wait for the disk, so it runs in one 
 calls. Waiting for the network happens in the event loop and never occupies the worker. Consecutive durable sends go to
 the worker as one job, and share a sync.
 
-`receive`, `receive_many` and `close` are plain functions that return coroutines. They must identify the calling task,
-and `asyncio.wait_for`, `gather` and `shield` run a coroutine in another one.
+`receive`, `receive_many`, `ack` and `close` are plain functions that return coroutines. They must note the calling task
+and its current exception, and `asyncio.wait_for`, `gather` and `shield` run a coroutine in another one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.agent import Agent
@@ -29,9 +29,8 @@ from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.delivery.acknowledgements import Request
 from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
-from roamcast.mh_agent.delivery.readers import Block, Outcome, Reader
+from roamcast.mh_agent.delivery.readers import Block, current_caller
 from roamcast.mh_agent.delivery.sending import is_live
-from roamcast.mh_agent.delivery.stack_walk import guess_reader
 from roamcast.mh_agent.drain import AsyncDrain
 from roamcast.mh_agent.driver import POLL_S
 from roamcast.mh_agent.errors import AgentClosed, NotOpen
@@ -47,6 +46,7 @@ from roamcast.mh_agent.options import (
     check_acknowledge,
     check_limit,
     check_sync,
+    event_list,
     settings_with,
     topic_kind,
 )
@@ -68,26 +68,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class TaskReader(NamedTuple):
-    """A reader that is an asyncio task."""
-
-    task: asyncio.Task[Any]
-
-    def outcome(self) -> Outcome:
-        """Return whether the task is running, has returned, or has failed or been cancelled."""
-        if not self.task.done():
-            return Outcome.RUNNING
-        # A finished task has a stack only if it raised. `exception()` would silence asyncio's report of the error.
-        failed = self.task.cancelled() or self.task.cancelling() or self.task.get_stack(limit=1)
-        return Outcome.FAILED if failed else Outcome.RETURNED
-
-
 class AsyncAgent:
     """The asyncio counterpart of `Agent`, with the same arguments.
 
-    Open it with `async with AsyncAgent(...) as agent` or with `open`, and read events with `async for`. Calls take
-    effect in the order in which they start, and each task is one reader unless it uses `reader`.
-    Disk writes run outside the event loop.
+    Open it with `async with AsyncAgent(...) as agent` or with `open`, read events with `async for`, and
+    acknowledge each with `ack`. Calls take effect in the order in which they start. Disk writes run outside the event
+    loop.
 
     A plain `on_status` function runs in a thread of the agent; a coroutine function runs in the event loop. Errors of
     the credential or the state are raised on opening.
@@ -355,7 +341,7 @@ class AsyncAgent:
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[None]:
-        """Return a context manager whose block is one reader, like `Agent.reader`. Use a plain `with`.
+        """Return a context manager that acknowledges its events, like `Agent.reader`. Use a plain `with`.
 
         Its acknowledgement is written in the background, before any later call takes effect.
         """
@@ -377,30 +363,30 @@ class AsyncAgent:
         """Return up to `limit` events, like `Agent.receive_many`. Cancelling the call loses no durable event."""
         return self._receive(self._request(), limit, timeout)
 
-    async def ack(self, event: Event) -> None:
-        """Acknowledge an event and its reader's earlier ones. Unlike `event.ack()`, this does not block the event loop.
+    @coroutine_method
+    def ack(self, event: Event | Iterable[Event]) -> Coroutine[Any, Any, None]:
+        """Acknowledge one event or several, like `Agent.ack`. Unlike `event.ack()`, this does not block the event loop.
 
         Args:
-            event: An event from this agent.
+            event: An event, or events in any order.
 
         Raises:
-            StateWriteError: The state could not be written.
-            AgentClosed: The agent is closed.
+            Error: As for `Agent.ack`.
         """
-        await self._call(event.ack)
+        return self._call(self._runtime.receiver.acknowledge, event_list(event), current_caller())
 
     def drain(self, timeout: float = 30.0) -> AsyncDrain:
         """Attach, exchange all waiting messages and suspend, like `Agent.drain`. Iterate with `async for`."""
         life_cycle = self._runtime.life_cycle
         drain = DrainProgress(timeout)
 
-        async def step(request: Request, caller: Reader) -> Event | bool:
+        async def step(request: Request) -> Event | bool:
             try:
-                while (action := await self._call(life_cycle.next_step, drain, request, caller)) != "end":
+                while (action := await self._call(life_cycle.next_step, drain, request)) != "end":
                     if action == "wait":
                         await self.wait_for(lambda: False, POLL_S)
                     elif (event := await self._receive_one(request, POLL_S)) is not None:
-                        drain.event = event
+                        drain.note_yielded(event)
                         return event
                     else:
                         await self._call(life_cycle.probe, drain)
@@ -409,12 +395,12 @@ class AsyncAgent:
                 self._submit(life_cycle.interrupt, drain)
                 raise
 
-        events = AsyncDrain(lambda: step(self._request(), self._caller()), drain.watch_loop)
+        events = AsyncDrain(lambda: step(self._request()), drain)
         weakref.finalize(events, drain.drop)
         return events
 
     async def catch_up(self, timeout: float = 30.0) -> bool:
-        """Wait until other tasks have handled all waiting events, like `Agent.catch_up`.
+        """Wait until other tasks have acknowledged all waiting events, like `Agent.catch_up`.
 
         A cancelled call leaves the link as a timeout does.
         """
@@ -465,18 +451,8 @@ class AsyncAgent:
     # ---- in the event loop ----
 
     def _request(self) -> Request:
-        return Request(self._reader(), sys.exception(), self._deliveries)
-
-    def _reader(self) -> Reader:
-        if self._agent is not None and (block := self._runtime.blocks.current()) is not None:
-            return block
-        return self._caller()
-
-    def _caller(self) -> Reader:
-        with contextlib.suppress(RuntimeError):  # no loop: the caller passes the coroutine to one
-            if (task := asyncio.current_task()) is not None:
-                return TaskReader(task)
-        return guess_reader()
+        block = None if self._agent is None else self._runtime.blocks.current()
+        return Request(block, current_caller(), sys.exception(), self._deliveries)
 
     async def _send(
         self,
@@ -546,8 +522,8 @@ class AsyncAgent:
         end = None if timeout is None else time.monotonic() + timeout
         self._receivers += 1
         try:
-            if self._receivers > 1:  # the caller's previous event is finished now, not when its turn comes
-                self._submit(receiver.finish_previous, request)
+            if self._receivers > 1 and request.block:  # its previous event is finished now, not when its turn comes
+                self._submit(receiver.pass_previous, request)
             try:
                 async with asyncio.timeout(timeout):
                     await self._receiving.acquire()
@@ -661,4 +637,4 @@ class AsyncAgent:
         self._opened.result()  # the callback may use the name that `async with` binds
         result = on_status(status)
         if inspect.isawaitable(result):
-            self._loop.call_soon_threadsafe(self._start_callback, result, context=Context())  # not in this reader
+            self._loop.call_soon_threadsafe(self._start_callback, result, context=Context())  # outside any block

@@ -254,6 +254,7 @@ def _listen(options: argparse.Namespace) -> int:
             if event is not None:
                 line, is_error = (_as_json(event), False) if options.json else _format_event(event)
                 print(line, file=sys.stderr if is_error else sys.stdout, flush=True)
+                event.ack()
         agent.close(STOP_S)
     return EXIT_OK
 

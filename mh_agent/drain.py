@@ -9,28 +9,28 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from typing import Any
 
+from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.events import Event
-
-OnLoop = Callable[[object], None]
-"""Is called with the view of each new loop."""
 
 
 class Drain(Generator[Event, None, None]):
     """The iterator that `Agent.drain` returns.
 
     Attributes:
-        complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
+        complete: True once the backlog was acknowledged and everything sent; False after a timeout or `suspend`.
+        problem: What the drain was still waiting for when it ended without being complete; otherwise None.
     """
 
-    def __init__(self, events: Generator[Event, None, bool], on_loop: OnLoop | None = None) -> None:
+    def __init__(self, events: Generator[Event, None, bool], progress: DrainProgress | None = None) -> None:
         self.complete = False
+        self.problem: str | None = None
         self._events = events
-        self._on_loop = on_loop
+        self._progress = progress
 
     def __iter__(self) -> Drain:
-        if self._on_loop is None:
+        if self._progress is None:
             return self
-        self._on_loop(view := _DrainView(self))
+        self._progress.watch_loop(view := _DrainView(self))
         return view
 
     def send(self, value: None) -> Event:
@@ -39,6 +39,7 @@ class Drain(Generator[Event, None, None]):
             return self._events.send(value)
         except StopIteration as end:
             self.complete |= bool(end.value)
+            self.problem = self._progress and self._progress.problem
             raise StopIteration from None
 
     def throw(self, *error: Any) -> Event:
@@ -50,20 +51,22 @@ class AsyncDrain(AsyncIterator[Event]):
     """The asynchronous iterator that `AsyncAgent.drain` returns.
 
     Attributes:
-        complete: True once the backlog was received and everything sent; False after a timeout or `suspend`.
+        complete: True once the backlog was acknowledged and everything sent; False after a timeout or `suspend`.
+        problem: What the drain was still waiting for when it ended without being complete; otherwise None.
     """
 
-    def __init__(self, step: Callable[[], Awaitable[Event | bool]], on_loop: OnLoop | None = None) -> None:
+    def __init__(self, step: Callable[[], Awaitable[Event | bool]], progress: DrainProgress | None = None) -> None:
         self.complete = False
-        self._on_loop = on_loop
+        self.problem: str | None = None
+        self._progress = progress
         self._step = step
         """Returns the next event, or finally the value of `complete`."""
         self._ended = False
 
     def __aiter__(self) -> AsyncDrain:
-        if self._on_loop is None:
+        if self._progress is None:
             return self
-        self._on_loop(view := _AsyncDrainView(self))
+        self._progress.watch_loop(view := _AsyncDrainView(self))
         return view
 
     def __anext__(self) -> Awaitable[Event]:
@@ -74,6 +77,7 @@ class AsyncDrain(AsyncIterator[Event]):
         if not isinstance(result, bool):
             return result
         self.complete = result
+        self.problem = self._progress and self._progress.problem
         self._ended = True
         raise StopAsyncIteration
 

@@ -32,6 +32,7 @@ import cbor2
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
+from roamcast.mh_agent.delivery.missing_acks import MissingAcks
 from roamcast.mh_agent.errors import AgentClosed, StateOpenError, StateWriteError
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
@@ -77,12 +78,7 @@ _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
 class Driver:
-    """The core, the state, the lock and the thread of one agent. It does nothing until `start`.
-
-    Args:
-        problem: returns a problem for the status that the application has caused, such as missing acknowledgements.
-            It is called after every tick.
-    """
+    """The core, the state, the lock and the thread of one agent. It does nothing until `start`."""
 
     def __init__(
         self,
@@ -92,7 +88,7 @@ class Driver:
         journal: Path | None,
         deferred: bool,
         route_options: RouteOptions,
-        problem: Callable[[], str | None],
+        missing_acks: MissingAcks,
     ) -> None:
         # These load pyzmq and the codecs, which a program needs only once it creates an agent.
         from roamcast.mh_agent.network.linger import Linger
@@ -104,7 +100,7 @@ class Driver:
         self.on_rollback: Callable[[], None] | None = None  # documented in `TransactionalAgent`
         self._ephemeral = state is None
         self._deferred = deferred
-        self._problem = problem
+        self._missing_acks = missing_acks
         self._syncs_unlocked = isinstance(state, Path)
         """Whether the thread may sync without the lock, which only a state file allows."""
         self.receipts = Receipts()
@@ -409,7 +405,7 @@ class Driver:
         status = cast(Status, self.core.status() | {"name": self.name, "via": self._link.via})
         if self.state.error is not None:
             status["problem"] = _write_problem(self.state.error)
-        status["problem"] = status["problem"] or self._problem()
+        status["problem"] = status["problem"] or self._missing_acks.problem(self.core)
         status["key_refused"] = self._link.is_key_refused or self.core.is_revoked
         return status
 
@@ -568,6 +564,7 @@ class Driver:
         if self._link.is_key_refused and self.core.phase is Phase.OPEN:
             self._link.is_key_refused = False
         self.core.expire()
+        self._missing_acks.check(self.core, now)
         if self.state.is_low_on_space and not self.core.session.outbox:
             self.core.save_lazy_facts()  # which frees the space of the confirmed messages
         self._perform(self.core.flush())
@@ -602,13 +599,15 @@ class Driver:
         An earlier end is kept. Every message starts a timeout, and would otherwise have to wake the thread for it. A
         suspended agent has no timers, and its thread sleeps until the application calls.
         """
-        is_kept = self._sleep_until > now and not self.is_offline
-        self._sleep_until = min(self._next_wakeup(), self._sleep_until if is_kept else NEVER)
+        if self.is_offline:
+            self._sleep_until = self._next_wakeup()
+        else:
+            kept = self._sleep_until if self._sleep_until > now else NEVER
+            self._sleep_until = min(self._next_wakeup(), kept, self._missing_acks.next_wakeup or NEVER)
 
     def _observe(self, now: int) -> None:
         """Pass the result of the thread's tick to those that follow the agent's progress."""
         self._linger.observe(now)
-        self._problem()  # logs a new one
         if self._callback is not None:
             self._callback.offer(self.status())
         if self._receipt_callbacks is not None and self.has_ended:

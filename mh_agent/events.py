@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
@@ -27,26 +27,27 @@ _SUBSCRIPTION_STATES: dict[Kind, SubscriptionState] = {
 }
 
 
-def _no_agent(_token: int) -> None:
-    """Acknowledge an event that a test has made."""
+def _no_agent(_token: object) -> None:
+    """Acknowledge a live event, or one that a test has made."""
 
 
 @dataclass(slots=True)
 class _Acknowledgeable:
-    _acknowledge: Callable[[int], None] = field(default=_no_agent, repr=False, compare=False)
-    _token: int = field(default=0, repr=False, compare=False)
+    _acknowledge: Callable[[Any], None] = field(default=_no_agent, repr=False, compare=False)
+    _token: Any = field(default=0, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if isinstance(self._acknowledge, str):
             raise TypeError(f"pass the fields of {type(self).__name__} as keywords")
 
     def ack(self) -> None:
-        """Acknowledge this event and all earlier events that the same reader received.
+        """Say that this event is done, so that it is not delivered again, even if the process is killed.
 
-        Acknowledged events are not delivered again. The events of other readers stay unacknowledged. Any thread may
-        call this; in asyncio code use `AsyncAgent.ack`.
+        This covers no other event. Any thread may call it, in any order and more than once. In asyncio code use
+        `AsyncAgent.ack`. A live event needs no acknowledgement, and the call does nothing.
 
         Raises:
+            LocalProtocolError: a `reader` block of another thread or task has already acknowledged the event.
             StateWriteError: the state could not be written. The acknowledgement is saved when writing works again.
             AgentClosed: the agent is closed.
         """
@@ -119,8 +120,8 @@ class Message(_WithBody):
 
         def __init__(
             self,
-            _acknowledge: Callable[[int], None] = ...,
-            _token: int = ...,
+            _acknowledge: Callable[[Any], None] = ...,
+            _token: Any = ...,
             sender: str = ...,
             body: bytes | str = ...,
             own: bool = ...,
@@ -224,8 +225,8 @@ class Live(_WithBody):
 
         def __init__(
             self,
-            _acknowledge: Callable[[int], None] = ...,
-            _token: int = ...,
+            _acknowledge: Callable[[Any], None] = ...,
+            _token: Any = ...,
             sender: str = ...,
             body: bytes | str = ...,
             mail: bool = ...,
@@ -264,9 +265,10 @@ Event = Message | Live | Subscription | Presence | Discontinuity | StateLost
 _ENDED_REASON = "any messages that had not yet arrived are discarded"
 
 
-def event_of(delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[int], None]) -> Event:
-    """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with the delivery's token."""
-    token = delivery.token
+def event_of(
+    delivery: Delivered | LiveDelivered | Notice, acknowledge: Callable[[Any], None] = _no_agent, token: object = 0
+) -> Event:
+    """Convert a delivery of the core to an event, whose `ack` calls `acknowledge` with `token`."""
     if type(delivery) is LiveDelivered:
         mail = delivery.kind is _MAIL
         live = Live(acknowledge, token, delivery.sender, delivery.body, mail, delivery.topic or None, delivery.id)

@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
 from roamcast.mh_agent.delivery.active_drains import ActiveDrains, DrainProgress
-from roamcast.mh_agent.delivery.readers import Reader
+from roamcast.mh_agent.delivery.missing_acks import REMEDY, summary
 from roamcast.mh_agent.delivery.receiving import Receiver
 from roamcast.mh_agent.delivery.sending import Sender
 from roamcast.mh_agent.driver import Driver
@@ -20,7 +20,10 @@ from roamcast.middleware.mobile_host.errors import AgentEnded
 
 LEAVE_UNCONFIRMED: Final = "no station has confirmed yet that this host leaves"
 DRAIN_UNFINISHED: Final = "messages may still be waiting; a partly transferred one restarts, so allow more time for it"
-DRAIN_UNACKNOWLEDGED: Final = "events were received and not acknowledged; call ack() on them, or restart their reader"
+DRAIN_UNACKNOWLEDGED: Final = f"events were received and not acknowledged; {REMEDY}"
+DRAIN_UNSENT: Final = "queued messages are not confirmed yet; allow more time for them"
+DRAIN_UNATTACHED: Final = "no station has answered yet"
+DRAIN_SUSPENDED: Final = "the agent was suspended or closed"
 UNREAD: Final = "events are waiting for a reader; keep one running in another thread or task, or use drain()"
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
@@ -66,14 +69,16 @@ class LifeCycle:
             self._driver.tick(AgentCore.rejoin)
             self._receiver.end_code = ""
 
-    def next_step(self, drain: DrainProgress, request: Request, caller: Reader) -> Step:
-        """Acknowledge the drain's last event, in auto mode, and return what it does next."""
+    def next_step(self, drain: DrainProgress, request: Request) -> Step:
+        """Let the caller's block pass the drain's last event, and return what the drain does next."""
         with self._driver.lock:
-            drain.reader, drain.caller = request.reader, caller
+            drain.request = request
             self._begin_step(drain, suspends=True)
             holder = self._drains.holder
-            if holder is None or holder.reader != request.reader:  # or it would acknowledge the other drain's event
-                self._receiver.finish_previous(request)
+            # If two drains share a block, one must not pass the event that the other is handling.
+            if holder is None or holder.request is None or holder.request.block is not request.block:
+                self._receiver.pass_previous(request)
+            drain.unfinished = {token for token in drain.unfinished if token in self._acks.unfinished}
             if drain.epoch != (epoch := self._driver.core.session.inbox.last_epoch):
                 drain.epoch, drain.has_passed_older = epoch, self._acks.advance_condition()
             step = self._driver.tick(functools.partial(_advance, drain))
@@ -138,9 +143,12 @@ class LifeCycle:
         with self._driver.lock:
             self._drains.leave(drain)
             if self._driver.stopped or self._driver.is_offline:
+                drain.problem = None if drain.is_complete else DRAIN_SUSPENDED
                 return drain.is_complete
             if not drain.is_complete and drain.seconds_left <= 0:
-                self._log_timeout(drain)
+                drain.problem = self._awaited(drain)
+                call = "catch_up" if drain.request is None else "drain"
+                _log.warning("%s: %s timed out: %s", self._driver.name, call, drain.problem)
             if drain.suspends_after == self._calls:
                 others = self._drains.continuing()
                 for other in others:
@@ -150,14 +158,16 @@ class LifeCycle:
                     self._driver.disconnect()
             return drain.is_complete
 
-    def _log_timeout(self, drain: DrainProgress) -> None:
+    def _awaited(self, drain: DrainProgress) -> str:
+        """Say what a drain is waiting for."""
         status = self._driver.status()
-        call = "catch_up" if drain.reader is None else "drain"
-        if status["state"] == "open" and status["unacknowledged"] > status["in_hand"]:
-            cause = DRAIN_UNACKNOWLEDGED
-        else:
-            cause = UNREAD if drain.reader is None and status["in_hand"] else DRAIN_UNFINISHED
-        _log.warning("%s: %s timed out: %s", self._driver.name, call, status["problem"] or cause)
+        if status["state"] != "open":
+            return status["problem"] or DRAIN_UNATTACHED
+        if held := self._acks.in_application():
+            return f"{DRAIN_UNACKNOWLEDGED} ({summary(held)})"
+        if drain.request is None and status["in_hand"]:
+            return UNREAD
+        return status["problem"] or (DRAIN_UNSENT if status["outbox"] else DRAIN_UNFINISHED)
 
 
 def _advance(drain: DrainProgress, core: AgentCore) -> Step:
@@ -168,6 +178,8 @@ def _advance(drain: DrainProgress, core: AgentCore) -> Step:
     if drain.confirmation is None:
         if not (_is_delivered(drain, core) and drain.has_passed_older()):
             return "receive"
+        if drain.unfinished:  # they are parked, so the backlog counts as acknowledged
+            return "wait"
         drain.confirmation = BacklogMark(core.session)
     drain.is_complete = _is_answered(drain.confirmation, core) and not core.session.outbox
     return "end" if drain.is_complete else "wait"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from binascii import b2a_base64
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, Literal
 
+from roamcast.mh_agent.events import Event
 from roamcast.mh_agent.state.log import StateStore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
@@ -40,6 +42,15 @@ def check_limit(limit: object) -> None:
         raise TypeError(f"limit must be an int, not {type(limit).__name__}")
     if limit < 1:
         raise ValueError(f"limit must be at least 1, not {limit}")
+
+
+def event_list(given: Event | Iterable[Event]) -> list[Event]:
+    """Return the argument of `ack` as a list. Raises TypeError."""
+    events = list(given) if isinstance(given, Iterable) else [given]
+    for kind in set(map(type, events)):
+        if not issubclass(kind, Event):
+            raise TypeError(f"ack takes an event or a list of events, not {kind.__name__}")
+    return events
 
 
 def settings_with(settings: AgentSettings | None, ping_idle: float | None) -> AgentSettings:

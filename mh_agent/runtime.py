@@ -1,12 +1,11 @@
 """`Runtime`: one open agent, as its front ends `Agent` and `AsyncAgent` use it.
 
-It puts the parts together, and closes them in order. The front ends validate arguments, identify the reader, and wait.
+It puts the parts together, and closes them in order. The front ends validate arguments, identify the caller, and wait.
 """
 
 from __future__ import annotations
 
 import atexit
-import functools
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +13,7 @@ from typing import Final
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
-from roamcast.mh_agent.delivery.readers import Blocks
+from roamcast.mh_agent.delivery.missing_acks import MissingAcks
 from roamcast.mh_agent.delivery.receiving import Receiver
 from roamcast.mh_agent.delivery.sending import Sender
 from roamcast.mh_agent.driver import POLL_S, Driver
@@ -27,7 +26,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.identity.credential import Credential
 
 HANDLER_GRACE_S: Final = 1.0
-"""The time that `close` waits for other readers to finish their events."""
+"""The time that `close` waits for other threads and tasks to finish their events."""
 INTERRUPTED_CLOSE_S: Final = 1.0
 """The time that `close` waits for queued messages after Ctrl-C."""
 _open_runtimes: set[Runtime] = set()
@@ -47,25 +46,22 @@ class Runtime:
         deferred: bool,
         route_options: RouteOptions,
     ) -> None:
-        self.blocks = Blocks()
-        self._acks = Acknowledgements(credential.name)
-        self.driver = Driver(credential, state, settings, journal, deferred, route_options, self._acks.problem)
+        self._acks = Acknowledgements()
+        self._missing = MissingAcks(credential.name, self._acks)
+        self.driver = Driver(credential, state, settings, journal, deferred, route_options, self._missing)
         self.sender = Sender(self.driver)
-        self.receiver = Receiver(self.driver, self._acks, auto)
+        self.receiver = Receiver(self.driver, self._acks, self._missing, auto)
+        self.blocks = self.receiver.blocks
         self.life_cycle = LifeCycle(self.driver, self.sender, self.receiver, self._acks)
 
     def start(self, on_status: Callable[[Status], object] | None, suspended: bool) -> None:
         """Begin to attach, unless `suspended`. From here on, `on_status` may be called."""
-        self.driver.start(None if on_status is None else functools.partial(self._call_as_reader, on_status), suspended)
+        self.driver.start(on_status, suspended)
         _open_runtimes.add(self)
-
-    def _call_as_reader(self, on_status: Callable[[Status], object], status: Status) -> None:
-        with self.blocks.enter():
-            on_status(status)
 
     @property
     def deliveries(self) -> int:
-        """The number of durable events that readers have been given; see `Request`."""
+        """The number of durable events that the application has been given; see `Request`."""
         return self._acks.deliveries
 
     @property
@@ -74,7 +70,7 @@ class Runtime:
         return self.driver.failure is None and self.receiver.end_code in ("", "left")
 
     def begin_close(self, request: Request, acknowledge: bool) -> bool:
-        """End the delivery of events. Return whether the caller has finished its own."""
+        """End the delivery of events. Return whether the caller's block has finished its own."""
         with self.driver.lock:
             finished = acknowledge and not (self.receiver.closing or self._acks.is_unwinding(request))
             self.receiver.closing = True
@@ -82,23 +78,30 @@ class Runtime:
             return finished
 
     def finish_close(self, request: Request, acknowledge: bool, timeout: float | None) -> None:
-        """Wait for other readers and for queued messages, then stop. `acknowledge` is the result of `begin_close`."""
+        """Wait for busy handlers and queued messages, then stop. `acknowledge` is the result of `begin_close`."""
         driver = self.driver
         started = clock.now()
         try:
             with driver.lock:
                 grace_s = HANDLER_GRACE_S if timeout is None else min(timeout, HANDLER_GRACE_S)
                 while not driver.stopped:
-                    busy = self._acks.others_are_busy(request.reader)
+                    busy = self._acks.others_are_busy(request)
                     if acknowledge:
-                        self.receiver.finish_previous(request)
+                        self.receiver.pass_previous(request)
                     if not busy or clock.now() >= started + grace_s * SECOND:
                         break
                     driver.changed.wait(POLL_S)
                 driver.wait_for_outbox(started, _shortened(timeout, request.exception))
         finally:
-            _open_runtimes.discard(self)
+            self.log_missing_acks()
             driver.stop()
+
+    def log_missing_acks(self) -> None:
+        """Warn, once, of the events that the application leaves unacknowledged."""
+        with self.driver.lock:
+            if self in _open_runtimes:
+                _open_runtimes.remove(self)
+                self._missing.log_at_close(self.receiver.auto)
 
 
 def _shortened(timeout: float | None, exception: BaseException | None) -> float | None:
@@ -115,3 +118,4 @@ def _flush_at_exit() -> None:
             with driver.lock:
                 driver.wait_for_outbox(started, _shortened(None, getattr(sys, "last_value", None)))
                 driver.log_unsent()
+                runtime.log_missing_acks()

@@ -2,7 +2,7 @@
 
 While one drain's loop handles an event, no other drain yields one. Python does not tell an iterator that its loop was
 left, so that drain may never ask for another event. The others therefore wait only until its event is acknowledged, its
-reader has ended, or its loop has evidently been left.
+block, thread or task has ended, or its loop has evidently been left.
 
 A loop has evidently been left if the same thread or task starts another drain, or if the iterator was dropped a second
 ago. It also has if it ended a second ago, its drain's timeout has passed, and the waiting drain has used half of its
@@ -20,13 +20,13 @@ from dataclasses import dataclass, field
 from numbers import Real
 from typing import Final
 
-from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements
-from roamcast.mh_agent.delivery.readers import Outcome, Reader
+from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request
+from roamcast.mh_agent.delivery.readers import has_ended
 from roamcast.mh_agent.events import Event, Live
 from roamcast.middleware.mobile_host.backlog import BacklogMark
 
 UNWINDING_S: Final = 1.0
-"""The time that an exception may take from a loop to the end of its reader. Until then it looks like `break`."""
+"""The time that an exception may take from a loop to the end of its block. Until then it looks like `break`."""
 
 
 @dataclass(slots=True, eq=False)
@@ -52,16 +52,19 @@ class DrainProgress:
     """Tests whether the events from sessions before `epoch` are acknowledged. A session with a resume token does not
     replay those, so `backlog` does not cover them."""
     is_handled: Callable[[], bool] | None = None
-    """In a `catch_up`, tests whether the readers have finished what they held when the backlog was acknowledged."""
+    """In a `catch_up`, tests whether the application has finished what it held when the backlog was acknowledged."""
     confirmation: BacklogMark | None = None
     """Set in the third stage."""
     is_complete: bool = False
+    problem: str | None = None
+    """What it was still waiting for, once it has ended without being complete."""
     suspends_after: int | None = None
     """The number of the application's calls of `resume` and `suspend` when the drain attached. It suspends the agent at
     its end only if there has been no further call. None if it does not suspend."""
-    reader: Reader | None = None
-    caller: Reader | None = None
-    """The thread's job or the task that runs its loop. Several of those can share a reader's block."""
+    request: Request | None = None
+    """The latest step of a `drain`; None in a `catch_up`."""
+    unfinished: set[int] = field(default_factory=set)
+    """The tokens of the events that it has yielded, until they are known to be acknowledged."""
     event: Event | None = None
     """The event that it has yielded, until its next step."""
     dropped_at: float = math.inf
@@ -82,6 +85,12 @@ class DrainProgress:
     def is_in_loop(self) -> bool:
         """Whether a loop over it is running, or may still be unwinding."""
         return bool(self._loops) or time.monotonic() - self._loop_left_at < UNWINDING_S
+
+    def note_yielded(self, event: Event) -> None:
+        """Record the event that the drain yields."""
+        self.event = event
+        if not isinstance(event, Live):
+            self.unfinished.add(event._token.token)
 
     def watch_loop(self, iterator: object) -> None:
         """Count a loop as running for as long as its iterator exists."""
@@ -127,12 +136,12 @@ class ActiveDrains:
     def _is_left(self, drain: DrainProgress, waiting: DrainProgress) -> bool:
         if time.monotonic() - drain.dropped_at >= UNWINDING_S:
             return True
-        if drain.event is None or drain.reader is None:
+        if drain.event is None or (request := drain.request) is None:
             return False
         return (
-            drain.caller == waiting.caller
-            or drain.reader.outcome() is not Outcome.RUNNING
-            or not (isinstance(drain.event, Live) or self._acks.is_unfinished(drain.event._token))
+            (waiting.request is not None and request.caller is waiting.request.caller)
+            or (has_ended(request.caller) if request.block is None else not request.block.is_running)
+            or not (isinstance(drain.event, Live) or drain.event._token.token in self._acks.unfinished)
             # The application may still call `next` on it, but it must not block every later drain.
             or (not drain.is_in_loop and drain.seconds_left <= 0 and waiting.seconds_left <= waiting.timeout / 2)
         )

@@ -1,45 +1,46 @@
-"""Identify the code that receives an event, and find out how it ended.
-
-The application states that with a block, `with agent.reader():`. Without one, a reader of `AsyncAgent` is its task, and
-any other is guessed from the stack (`stack_walk.py`).
-"""
+"""`with agent.reader():` blocks, and the threads and tasks that call an agent."""
 
 from __future__ import annotations
 
 import contextlib
-import enum
+import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import Protocol
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+from roamcast.middleware.errors import LocalProtocolError
+
+if TYPE_CHECKING:
+    import asyncio
+
+    Caller = threading.Thread | asyncio.Task[Any]
 
 
-class Outcome(enum.Enum):
-    """Whether a reader has ended, and how."""
+def current_caller() -> Caller:
+    """Return the running asyncio task, or else the current thread."""
+    if (asyncio := sys.modules.get("asyncio")) is not None:  # importing it would slow down the start of other programs
+        with contextlib.suppress(RuntimeError):  # no loop is running
+            return asyncio.current_task() or threading.current_thread()
+    return threading.current_thread()
 
-    RUNNING = enum.auto()
-    RETURNED = enum.auto()
-    FAILED = enum.auto()
 
-
-class Reader(Protocol):
-    """Code that handles events one after another. Hashable; equal objects stand for the same reader."""
-
-    def outcome(self) -> Outcome:
-        """Return whether the reader has ended, and how. Callable from any thread."""
+def has_ended(caller: Caller) -> bool:
+    """Return whether a thread or task has ended."""
+    return not caller.is_alive() if isinstance(caller, threading.Thread) else caller.done()
 
 
 class Block:
-    """A reader that is a `with` block, inside the block `outer` if there is one."""
+    """One `with agent.reader():` block, inside the block `outer` if there is one."""
 
-    __slots__ = ("outer", "state")
+    __slots__ = ("has_failed", "is_running", "outer", "owner")
 
-    def __init__(self, outer: Block | None, state: Outcome = Outcome.RUNNING) -> None:
+    def __init__(self, outer: Block | None) -> None:
         self.outer = outer
-        self.state = state
-
-    def outcome(self) -> Outcome:
-        """Return whether the block is running, has ended normally, or was left by an exception."""
-        return self.state
+        self.owner = current_caller()
+        self.is_running = True
+        self.has_failed = False
 
 
 class Blocks:
@@ -47,26 +48,42 @@ class Blocks:
 
     def __init__(self) -> None:
         self._innermost: ContextVar[Block | None] = ContextVar("reader", default=None)
+        self._errors: WeakKeyDictionary[Caller, str] = WeakKeyDictionary()
+        """By owner, because a loop that runs one block for each event has usually left the block concerned."""
 
     def current(self) -> Block | None:
         """Return the innermost running block of the caller. A task can outlive the block that started it."""
         block = self._innermost.get()
-        while block is not None and block.state is not Outcome.RUNNING:
+        while block is not None and not block.is_running:
             block = block.outer
         return block
 
     @contextlib.contextmanager
-    def enter(self, on_end: Callable[[Block], object] | None = None) -> Iterator[None]:
+    def enter(self, on_end: Callable[[Block], object]) -> Iterator[None]:
         """Run a new block, record how it ends, and then pass it to `on_end`."""
         block = Block(self.current())
         token = self._innermost.set(block)
-        outcome = Outcome.FAILED
         try:
             yield
-            outcome = Outcome.RETURNED
+            self.raise_error(block)
+        except BaseException:
+            block.has_failed = True
+            raise
         finally:
-            block.state = outcome
+            block.is_running = False
             with contextlib.suppress(ValueError):  # a generator can be closed in another context
                 self._innermost.reset(token)
-            if on_end is not None:
-                on_end(block)
+            on_end(block)
+
+    def set_error(self, block: Block, text: str) -> None:
+        """Make the block, or the next one of its owner, raise an error when it receives or ends."""
+        self._errors.setdefault(block.owner, text)
+
+    def has_error(self, block: Block) -> bool:
+        """Return whether `raise_error` would raise."""
+        return block.owner in self._errors
+
+    def raise_error(self, block: Block) -> None:
+        """Raise LocalProtocolError, once, if `set_error` has asked for that."""
+        if (text := self._errors.pop(block.owner, None)) is not None:
+            raise LocalProtocolError(text)

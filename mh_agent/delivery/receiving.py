@@ -1,49 +1,70 @@
-"""Give events to readers, and acknowledge those that they have finished."""
+"""Give events to the application, and acknowledge those that it has finished."""
 
 from __future__ import annotations
 
 import contextlib
-import functools
-from collections.abc import Callable
-from typing import Any, Final
+import logging
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
 
 from roamcast.mh_agent import clock
-from roamcast.mh_agent.delivery.acknowledgements import RETURNED_READERS, Acknowledgements, Request
-from roamcast.mh_agent.delivery.readers import Block, Outcome
+from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request, Ticket
+from roamcast.mh_agent.delivery.missing_acks import MissingAcks
+from roamcast.mh_agent.delivery.readers import Block, Blocks, current_caller
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
 from roamcast.mh_agent.events import Event, Live, Message, event_of
+from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.model.rows import has_expired
 from roamcast.middleware.model.settings import SECOND
 
-_ENDED_BLOCK: Final = Block(None, Outcome.FAILED)
-"""The reader of a call that has outlived its block. Its events may reach nobody, so they are delivered again."""
+if TYPE_CHECKING:
+    from roamcast.mh_agent.delivery.readers import Caller
+
+PASSED: Final = (
+    "a reader() block had already acknowledged an event that another thread or task was still handling, so a crash "
+    'could have lost it; receive outside a block, or pass acknowledge="manual", and call ack() on each event'
+)
+_log = logging.getLogger("roamcast.mh_agent.agent")
 
 
 class Receiver:
-    """The receiving half of an agent. With `auto`, a reader's next request acknowledges its earlier events."""
+    """The receiving half of an agent. With `auto`, a block's next request or normal end passes its earlier events."""
 
-    def __init__(self, driver: Driver, acks: Acknowledgements, auto: bool) -> None:
+    def __init__(self, driver: Driver, acks: Acknowledgements, missing: MissingAcks, auto: bool) -> None:
+        self.blocks = Blocks()
+        self.auto = auto
         self.closing = False
         """Set once the agent is being closed, which ends the delivery of events."""
         self.end_code = ""
-        """The reason why the membership has ended, once a reader has been told."""
+        """The reason why the membership has ended, once the application has been told."""
         self._driver = driver
         self._acks = acks
-        self._auto = auto
+        self._missing = missing
+        self._on_ack = self._acknowledge_one
+        """One bound method for all events, by which `acknowledge` recognises them."""
+
+    # ---- delivering ----
 
     def poll(self, request: Request, limit: int) -> list[Event]:
-        """Return up to `limit` events without waiting. The caller holds the lock. Raises AgentClosed, AgentEnded."""
+        """Return up to `limit` events without waiting. The caller holds the lock.
+
+        Raises AgentClosed, AgentEnded, and LocalProtocolError if the caller's block has passed an event too early.
+        """
+        if (block := request.block) is not None and block.is_running:
+            self.blocks.raise_error(block)
         while True:
             taken, end = self._driver.tick(lambda _: self._take(request, limit))
-            if (events := self._without_expired(taken, request)) or not taken:
+            if (events := self._without_expired(taken)) or not taken:
                 break
         if self._driver.state.error is not None and self._driver.state.has_new_marks and events:
             self.put_back(events)  # after a crash they would not count as redelivered
             events, end = [], None
+        if block is not None and not block.is_running:  # the events of a call that outlives its block may reach nobody
+            self._deliver_again(self._acks.release(block))
         if not events and self.closing:
             raise AgentClosed("the agent is closed")
         if not events and end is not None:
@@ -53,52 +74,46 @@ class Receiver:
 
     def _take(self, request: Request, limit: int) -> tuple[list[Event], do.Ended | None]:
         """Deliver up to `limit` events. Also return the end of the stream, if that follows them."""
-        if type(request.reader) is Block and request.reader.state is not Outcome.RUNNING:
-            request = Request(_ENDED_BLOCK, request.exception, request.deliveries)
-        self._finish_previous(request)
+        core, acks, on_ack = self._driver.core, self._acks, self._on_ack
+        if request.block is not None:
+            self._pass_previous(request)
         events: list[Event] = []
         if self.closing or (self._driver.state.error is not None and self._driver.state.has_new_marks):
             return events, None
-        core, acks = self._driver.core, self._acks
-        acknowledge = self._acknowledge_through
-        durable: Event | None = None
         while len(events) < limit and (repeated := self._next_repeated(core)) is not None:
             content, redelivered = repeated
-            acks.deliver(content, request, redelivered)
-            events.append(durable := event_of(content, acknowledge))
-            durable.redelivered = redelivered
-        for _ in range(limit - len(events)):
+            events.append(event := event_of(content, on_ack, acks.deliver(content, request, redelivered)))
+            event.redelivered = redelivered
+        end = None
+        # Without buffered entries, only live messages, notices and the end of the stream can follow.
+        for _ in range(0 if core.parking.is_full and core.session.inbox.buffered else limit - len(events)):
             delivery = core.take()
             if delivery is None or type(delivery) is do.Ended:
                 if not events and core.session.inbox.holds_skipped:  # they could fill the window
                     acks.overtake_all()
                     self._advance(core)
-                return events, delivery
+                end = delivery
+                break
             if type(delivery) is do.LiveDelivered:
-                events.append(event_of(delivery, functools.partial(self._acknowledge_live, request, durable)))
+                events.append(event_of(delivery))
             else:
                 redelivered = core.redelivery.check(delivery)
-                acks.deliver(delivery, request, redelivered)
-                events.append(durable := event_of(delivery, acknowledge))
-                durable.redelivered = redelivered
-        return events, None
+                events.append(event := event_of(delivery, on_ack, acks.deliver(delivery, request, redelivered)))
+                event.redelivered = redelivered
+        self._missing.note_progress(core.session.now)
+        return events, end
 
-    def _without_expired(self, events: list[Event], request: Request) -> list[Event]:
+    def _without_expired(self, events: list[Event]) -> list[Event]:
         """Skip the messages that have expired since the core checked them, which was before the tick's write."""
         if not any(isinstance(event, Message) and event.expires_at for event in events):
             return events
         current: list[Event] = []
-        durable: Event | None = None
         for event in events:
             if type(event) is Message and event.expires_at and self._has_passed(event.expires_at):
-                self._acks.put_back(event._token)  # so that the reader's earlier events stay unfinished
-                self._acks.finish_through(event._token)
-                # The `ack` of a later live event calls this one's.
-                event._acknowledge = functools.partial(self._acknowledge_live, request, durable)
+                self._acks.finish([event._token])
             else:
                 current.append(event)
-                durable = durable if type(event) is Live else event
-        if durable is None and len(current) < len(events):  # no acknowledgement need follow
+        if all(type(event) is Live for event in current):  # no acknowledgement need follow
             self._driver.tick(self._advance)
         return current
 
@@ -106,66 +121,92 @@ class Receiver:
         return station_time <= self._driver.core.session.inbox.clock.at(clock.now()) / SECOND
 
     def _next_repeated(self, core: AgentCore) -> tuple[do.Delivered | do.Notice, bool] | None:
-        """Return the next event that a failed reader or an earlier run left, and whether the application has had it."""
+        """Return the next event that a failed block or an earlier run left, and whether the application has had it."""
         while (abandoned := self._acks.next_abandoned()) is not None:
-            content = abandoned[0]
+            content = abandoned.content
             if not (isinstance(content, do.Delivered) and has_expired(content.expires, core.station_clock)):
-                return abandoned
-            self._acks.finish_through(content.token)
+                return content, abandoned.redelivered
+            self._acks.finish([abandoned])
             self._advance(core)
         parked = core.parking.take(core.station_clock) if core.parking.undelivered else None
         return None if parked is None else (parked, True)
 
     def put_back(self, events: list[Event]) -> None:
-        """Deliver `events` again, except live ones, which might miss their deadlines."""
+        """Deliver again what has not reached the application, except live events, which might miss their deadlines."""
         with self._driver.lock:
             for event in events:
                 if not isinstance(event, Live):
-                    self._acks.put_back(event._token)
+                    self._acks.abandon(event._token)
             self._driver.notify()
 
-    def finish_previous(self, request: Request) -> None:
-        """Acknowledge what `request` shows to be finished, as a `receive` does."""
-        self._driver.tick(lambda _: self._finish_previous(request))
-
-    def end_block(self, block: Block, deliveries: int) -> None:
-        """Acknowledge, in auto mode, what a block received among the first `deliveries`; or offer it again."""
-        driver = self._driver
-        with contextlib.suppress(AgentClosed), driver.lock:
-            if not self._acks.holds(block):
-                return
-            if block.state is Outcome.FAILED:
-                driver.notify()
-            elif self._auto:
-                self._acks.finish_before(Request(block, None, deliveries))
-                driver.tick(self._advance)
-
-    def _finish_previous(self, request: Request) -> None:
-        if self._acks.collect(request.reader if self._auto else RETURNED_READERS):
+    def _deliver_again(self, tickets: list[Ticket]) -> None:
+        for ticket in tickets:
+            ticket.redelivered = True
+            self._acks.abandon(ticket)
+        if tickets:
             self._driver.notify()
-        if self._auto:
-            self._acks.finish_before(request)
+
+    # ---- blocks ----
+
+    def pass_previous(self, request: Request) -> None:
+        """Acknowledge what the caller's block has finished, as a `receive` does."""
+        self._driver.tick(lambda _: self._pass_previous(request))
+
+    def _pass_previous(self, request: Request) -> None:
+        if (block := request.block) is not None and self.auto and block.is_running and not self.blocks.has_error(block):
+            self._acks.pass_on(block, request.deliveries)
             self._advance(self._driver.core)
 
-    def _acknowledge_through(self, token: int) -> None:
-        self._acknowledge(self._acks.finish_through, token)
+    def end_block(self, block: Block, deliveries: int) -> None:
+        """Settle the events of a block that has ended. Only those among the first `deliveries` have reached it."""
+        driver = self._driver
+        with contextlib.suppress(AgentClosed), driver.lock:
+            if self.auto and not block.has_failed:
+                self._acks.pass_on(block, deliveries)
+            left = self._acks.release(block)
+            self._deliver_again([ticket for ticket in left if block.has_failed or ticket.delivery > deliveries])
+            driver.tick(self._advance)
+            if left and block.has_failed:
+                _log.warning("%s: a reader failed or was cancelled; its unfinished events will come again", driver.name)
 
-    def _acknowledge_live(self, request: Request, before: Event | None, _token: int) -> None:
-        """Acknowledge the events that the reader received before a live one; `before` is the last of the same batch.
+    # ---- acknowledging ----
 
-        The live event's token is that of an earlier event, perhaps another reader's.
-        """
-        if before is None:
-            self._acknowledge(self._acks.finish_before, request)
-        else:
-            before.ack()
+    def acknowledge(self, events: Iterable[Event], caller: Caller) -> None:
+        """Finish events with one write. Raises AgentClosed, StateWriteError, LocalProtocolError."""
+        on_ack, tickets = self._on_ack, []
+        for event in events:
+            if event._acknowledge is on_ack:
+                tickets.append(event._token)
+            else:
+                event.ack()
+        if tickets:
+            self._finish(tickets, caller)
 
-    def _acknowledge(self, finish: Callable[[Any], None], through: int | Request) -> None:
-        with self._driver.lock:
-            finish(through)
-            self._driver.tick(self._advance)
-            self._driver.require_saved()
+    def _acknowledge_one(self, ticket: Ticket) -> None:
+        self._finish([ticket], None)
+
+    def _finish(self, tickets: list[Ticket], caller: Caller | None) -> None:
+        """`caller` is None for the current thread or task."""
+        driver = self._driver
+        with driver.lock:
+            passing = [ticket.passed_by for ticket in tickets if ticket.passed_by is not None]
+            too_early = [block for block in passing if block.owner is not (caller or current_caller())]
+            if not driver.stopped:
+                self._acks.finish(tickets)
+                driver.tick(self._advance)
+            if too_early:
+                for block in too_early:
+                    self.blocks.set_error(block, PASSED)
+                driver.notify()
+                _log.error("%s: %s", driver.name, PASSED)  # a pool may swallow the error, and the block may be over
+                raise LocalProtocolError(PASSED)
+            driver.require_open()
+            driver.require_saved()
 
     def _advance(self, core: AgentCore) -> None:
+        was_full = core.parking.is_full
         if (token := self._acks.advance(core.parking)) is not None:
             core.ack(token)
+        if was_full and not core.parking.is_full:
+            self._driver.notify()
+        self._missing.note_progress(core.session.now)

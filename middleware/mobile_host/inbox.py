@@ -253,6 +253,11 @@ class Inbox:
         return len(self._queue) + self.pages.unacknowledged
 
     @property
+    def unacknowledged_bytes(self) -> int:
+        """The size of the session's entries after the cursor. This takes time in proportion to their number."""
+        return sum(entry.size for entry in self._queue)
+
+    @property
     def holds_skipped(self) -> bool:
         """Whether expired messages wait for the acknowledgement of the last delivery."""
         return bool(self._delivered) and self._skipped_after == self._token

@@ -1,9 +1,12 @@
 """Save unfinished events in the agent's state, so that later events can be acknowledged.
 
-The protocol's acknowledgement is cumulative. One event that a reader keeps would hold back those that other readers
-have finished, and delivery would stop once the window is full. The agent therefore *parks* that event: it saves the
-event in the same record as the acknowledgement that passes it. From then on the agent, not the station, delivers it
-again after a restart.
+The protocol's acknowledgement is cumulative. One event that the application keeps would hold back those that it has
+finished, and they would come again after a crash. The agent therefore *parks* that event: it saves the event in the
+same record as the acknowledgement that passes it. From then on the agent, not the station, delivers it again after a
+restart.
+
+Parking never refuses an event, so every acknowledgement can be saved. The agent instead delivers no new events while
+the parking is full, which bounds the excess by one window.
 """
 
 from __future__ import annotations
@@ -48,6 +51,11 @@ class Parking:
         return len(self._parked)
 
     @property
+    def is_full(self) -> bool:
+        """Whether the agent must deliver no new events."""
+        return len(self._parked) >= EVENTS_MAX or self._bytes >= BYTES_MAX
+
+    @property
     def undelivered(self) -> int:
         """The number of events from an earlier run that `take` has not returned yet."""
         return len(self._restored)
@@ -69,16 +77,13 @@ class Parking:
             self.release(event.token)
         return None
 
-    def park(self, event: Delivered | Notice) -> bool:
-        """Save `event` with this tick's facts. Return False, and save nothing, if that would exceed a limit."""
-        if len(self._parked) >= EVENTS_MAX or self._bytes + _size(event) > BYTES_MAX:
-            return False
+    def park(self, event: Delivered | Notice) -> None:
+        """Save `event` with this tick's facts."""
         self._effects.save(Parked(self._next_key, _to_stored(event)))
         if isinstance(event, Delivered) and event.time:
             self._effects.save(Dated(self._next_key, event.time, event.expires))
         self._count(self._next_key, event)
         self._next_key += 1
-        return True
 
     def release(self, token: int) -> None:
         """Remove a finished event from the state, if it was parked."""

@@ -582,6 +582,22 @@ class Session:
             "expired": self.inbox.live_expired,
         }
 
+    @property
+    def is_window_tight(self) -> bool:
+        """Whether the next message may exceed the window's bytes. The factor allows for what else a station counts."""
+        largest = self.outbox.message_bytes_max
+        return self.options is not None and 2 * (self.inbox.unacknowledged_bytes + largest) > self.options.window_bytes
+
+    @property
+    def is_window_full(self) -> bool:
+        """Whether the station sends nothing more until the application acknowledges."""
+        inbox = self.inbox
+        has_more = self.backlog_end is not None and self.backlog_end > inbox.position
+        awaits_report = inbox.pages.is_awaited and inbox.pages.is_report_due
+        return self.is_open and (
+            inbox.unacknowledged >= self._window or awaits_report or (has_more and self.is_window_tight)
+        )
+
     def ack(self, token: int) -> None:
         """Acknowledge all deliveries up to `token`. Raises LocalProtocolError."""
         self.inbox.ack(token)

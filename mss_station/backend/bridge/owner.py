@@ -52,14 +52,12 @@ def serve(connection: Connection, options: Options, progress: Progress) -> None:
             agent = TransactionalAgent(
                 options.file,
                 state=session,
-                acknowledge="manual",
                 settings=AgentSettings(may_take_over=options.take_over or has_attached),
                 ping_idle=PING_S,
                 suspended=True,
             )
             stack.callback(_close, agent)
-            with agent.reader():
-                Owner(session, agent, options, progress).run(wakeup)
+            Owner(session, agent, options, progress).run(wakeup)
         except (AgentClosed, StateError) as error:
             if session.failure is None or not isinstance(error, AgentClosed):
                 raise Unusable(f"the agent in the schema {options.database.schema} cannot go on: {error}") from None
@@ -68,7 +66,7 @@ def serve(connection: Connection, options: Options, progress: Progress) -> None:
 
 def _close(agent: TransactionalAgent) -> None:
     with suppress(AgentClosed, SessionOver):  # the next owner continues from the last commit
-        agent.close(0, acknowledge=False)
+        agent.close(0)
 
 
 class Owner:
@@ -192,7 +190,7 @@ class Owner:
             self._progress.rollbacks += kinds.count(StateLost)
             self._progress.discontinuities += kinds.count(Discontinuity)
             self._subscriptions.observe(events)
-            events[-1].ack()
+            self._agent.ack(events)
         return len(events) == room
 
     def _ended(self, reason: str) -> None:

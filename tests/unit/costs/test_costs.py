@@ -47,7 +47,7 @@ def test_messages(group, clock, meter, name, size):
             with meters["receiver"].counting():
                 bob.step()
                 events = [bob.agent.receive(0)] if size == 1 else bob.agent.receive_many(size, 0)
-                events[-1].ack()
+                events[0].ack() if size == 1 else bob.agent.ack(events)
                 bob.acknowledge()
             station.await_frame()
             clock.elapsed += 30 * MS

@@ -31,7 +31,7 @@ from roamcast.middleware.model.host_frames import (
 from roamcast.transport.identity.curve import generate
 
 
-def test_messages_come_in_order_and_taking_acknowledges_the_one_before(make_agent, station):
+def test_messages_come_in_order_and_an_acknowledgement_reaches_the_station(make_agent, station):
     agent = make_agent(settings=AgentSettings(ack_delay=10_000))
     station.welcome()
     station.deliver(0, b"1", b"2")
@@ -40,6 +40,7 @@ def test_messages_come_in_order_and_taking_acknowledges_the_one_before(make_agen
         ("bob", b"1", False, False, (2, 1)),
         ("bob", b"2", False, False, (2, 2)),
     ]
+    first.ack()
     assert station.expect(Ack).cursor == -1
     assert station.expect(Ack).cursor == 1
 
@@ -63,11 +64,11 @@ def test_only_unacknowledged_messages_come_again(make_agent, station):
 
 
 def test_leaving_the_block_acknowledges_the_last_one_unless_by_an_error(credential, station):
-    with Agent(credential) as agent:
+    with Agent(credential) as agent, agent.reader():
         station.welcome()
         station.deliver(0, b"1", b"2")
         agent.receive(10)
-    with pytest.raises(ZeroDivisionError), Agent(credential) as agent:
+    with pytest.raises(ZeroDivisionError), Agent(credential) as agent, agent.reader():
         assert station.welcome(at=1).cursor == 1
         station.deliver(1, b"2")
         agent.receive(10)
@@ -187,6 +188,7 @@ def test_drain_delivers_everything_and_detaches(make_agent, station):
             bodies.append(event.body)
             handling.set()
             proceed.wait(10)
+            event.ack()
 
     drainer = threading.Thread(target=drain)
     drainer.start()

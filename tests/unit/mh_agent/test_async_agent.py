@@ -94,20 +94,19 @@ async def test_a_cancelled_receive_loses_and_reorders_nothing(loaded, saved_stat
         call.cancel()
 
     async with loaded() as agent:
-        await cancel_after_the_event_was_taken(2)
-        assert (await agent.receive()).body == b"1"
-        await cancel_after_the_event_was_taken(1)
+        with agent.reader():
+            await cancel_after_the_event_was_taken(2)
+            assert (await agent.receive()).body == b"1"
+            await cancel_after_the_event_was_taken(1)
     assert saved_state().cursor == 1
 
 
-@pytest.mark.parametrize("mode", ["auto", "manual"])
 @in_loop
-async def test_tasks_are_separate_readers_also_through_wait_for(loaded, saved_state, parked_bodies, mode):
+async def test_tasks_acknowledge_in_any_order(loaded, saved_state, parked_bodies):
     async def read_the_rest():
-        await asyncio.wait_for(agent.receive(), 10)
-        await agent.ack(await asyncio.wait_for(anext(agent), 10))
+        await agent.ack([await asyncio.wait_for(agent.receive(), 10), await asyncio.wait_for(anext(agent), 10)])
 
-    async with loaded(acknowledge=mode) as agent:
+    async with loaded() as agent:
         first = await asyncio.wait_for(agent.receive(), 10)
         await asyncio.create_task(read_the_rest())
         assert (saved_state().cursor, parked_bodies()) == (3, [b"1"])
@@ -130,24 +129,22 @@ async def test_a_task_does_not_acknowledge_what_an_earlier_task_left(loaded, sav
 @in_loop
 async def test_overlapping_receives_do_not_acknowledge_each_other(loaded, saved_state):
     async with loaded() as agent:
-        events = await asyncio.gather(agent.receive(), agent.receive())
-        assert [event.body for event in events] == [b"1", b"2"] and saved_state().cursor < 1
+        with agent.reader():
+            events = await asyncio.gather(agent.receive(), agent.receive())
+            assert [event.body for event in events] == [b"1", b"2"] and saved_state().cursor < 1
     assert saved_state().cursor == 2
 
 
-@pytest.mark.parametrize("ending", ["raises", "cancelled", "swallows cancellation"])
+@pytest.mark.parametrize("ending", ["raises", "cancelled"])
 @in_loop
-async def test_the_event_of_an_unfinished_task_comes_again(loaded, saved_state, ending):
+async def test_the_event_of_a_failed_task_comes_again_with_a_block(loaded, saved_state, ending):
     async def read():
-        await agent.receive()
-        if ending == "raises":
-            raise ValueError
-        asyncio.current_task().cancel()
-        try:
+        with agent.reader():
+            await agent.receive()
+            if ending == "raises":
+                raise ValueError
+            asyncio.current_task().cancel()
             await asyncio.Future()
-        except asyncio.CancelledError:
-            if ending == "cancelled":
-                raise
 
     async with loaded() as agent:
         with contextlib.suppress(ValueError, asyncio.CancelledError):
@@ -180,12 +177,13 @@ async def test_drain(loaded, station, saved_state):
     async with loaded() as agent:
         answering = asyncio.create_task(asyncio.to_thread(answer))
         events = agent.drain()
-        assert [event.body async for event in events] == [b"1", b"2", b"3"]
+        with agent.reader():
+            assert [event.body async for event in events] == [b"1", b"2", b"3"]
         assert (events.complete, agent.status["state"], saved_state().cursor) == (True, "off", 3)
         await answering
         events = agent.drain(0.01)
         assert [event async for event in events] == []
-        assert not events.complete
+        assert (events.complete, events.problem) == (False, "no station has answered yet")
 
 
 @in_loop

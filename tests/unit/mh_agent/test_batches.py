@@ -134,13 +134,14 @@ def test_a_crash_during_the_write_leaves_no_part_of_a_batch(make_agent, credenti
 # ---- receiving ----
 
 
-def test_a_batch_is_acknowledged_by_the_next_call_or_close(make_agent, station, saved_state, tmp_path):
+def test_a_block_acknowledges_a_batch_at_the_next_call_or_close(make_agent, station, saved_state, tmp_path):
     agent = make_agent(journal=tmp_path / "journal")
     assert agent.receive_many(5, 0) == []
     load(agent, station, 5)
-    assert bodies(agent.receive_many(3)) == [b"1", b"2", b"3"] and saved_state().cursor < 1
-    assert (bodies(agent.receive_many(3)), saved_state().cursor) == ([b"4", b"5"], 3)
-    agent.close()
+    with agent.reader():
+        assert bodies(agent.receive_many(3)) == [b"1", b"2", b"3"] and saved_state().cursor < 1
+        assert (bodies(agent.receive_many(3)), saved_state().cursor) == ([b"4", b"5"], 3)
+        agent.close()
     assert saved_state().cursor == 5
     assert recorded(tmp_path / "journal")[1:] == [delivery_at(position) for position in range(1, 6)]
 
@@ -152,12 +153,13 @@ def test_an_exception_leaves_the_whole_batch_unacknowledged(make_agent, station,
     assert saved_state().cursor < 1
 
 
-def test_the_batch_of_another_reader_is_parked_and_comes_again_if_it_fails(make_agent, station, parked_bodies):
+def test_the_batch_of_a_block_is_parked_and_comes_again_if_it_fails(make_agent, station, parked_bodies):
     def fail():
-        agent.receive_many(2)
-        with ThreadPoolExecutor(1) as other:
-            other.submit(lambda: agent.receive().ack()).result()
-        raise KeyError
+        with agent.reader():
+            agent.receive_many(2)
+            with ThreadPoolExecutor(1) as other:
+                other.submit(lambda: agent.receive().ack()).result()
+            raise KeyError
 
     agent = make_agent()
     load(agent, station, 4)
@@ -167,7 +169,7 @@ def test_the_batch_of_another_reader_is_parked_and_comes_again_if_it_fails(make_
     assert bodies(agent.receive_many(9)) == [b"1", b"2", b"4"]
 
 
-def test_a_live_event_acknowledges_the_earlier_events_of_its_batch(make_agent, station, saved_state):
+def test_the_ack_of_a_live_event_covers_nothing(make_agent, station, saved_state):
     def live(body, left):
         return LiveMsg(1, (70, 2), "bob", 7, Kind.BROADCAST, "", left, time.time_ns() // 1_000, body)
 
@@ -179,7 +181,9 @@ def test_a_live_event_acknowledges_the_earlier_events_of_its_batch(make_agent, s
     events = agent.receive_many(9)
     assert bodies(events) == [b"1", b"live", b"2"]
     events[1].ack()
-    assert saved_state().cursor == 1
+    assert agent.status["unacknowledged"] == 2
+    agent.ack(events)
+    assert saved_state().cursor == 2
 
 
 def test_the_end_of_the_membership_comes_after_the_last_events(make_agent, station):
@@ -214,7 +218,9 @@ def test_batches_with_asyncio_and_a_cancelled_call(credential, station, saved_st
             while agent.agent.status["in_hand"] != 1:  # keeps the loop from seeing the result
                 pass
             call.cancel()
-            assert bodies(await agent.receive_many(9)) == [b"1", b"2", b"3", b"4"]
+            events = await agent.receive_many(9)
+            assert bodies(events) == [b"1", b"2", b"3", b"4"]
+            await agent.ack(events)
             await agent.close(0)
 
     asyncio.run(talk())

@@ -18,6 +18,7 @@ def drain_with_agent(credential, call):
         for event in events:
             bodies.append(event.body)
             call(agent)
+            event.ack()
         return bodies, events.complete, agent.status["state"]
 
 
@@ -29,6 +30,7 @@ def drain_with_async_agent(credential, call):
                 bodies.append(event.body)
                 if (result := call(agent)) is not None:
                     await result
+                await agent.ack(event)
             return bodies, events.complete, agent.status["state"]
 
     return asyncio.run(main())

@@ -45,13 +45,14 @@ def test_acknowledged_messages_are_recorded_in_order_with_their_position(make_ag
     assert segment.header.incarnation & 0xFFFFFFFF == int(agent._driver.core.status()["incarnation"], 16)
 
 
-def test_taking_the_next_and_closing_count_as_acknowledging(make_agent, station, journal):
+def test_the_next_request_and_close_of_a_block_count_as_acknowledging(make_agent, station, journal):
     agent = make_agent(journal=journal)
     station.welcome()
     station.deliver(0, b"1", b"2")
-    agent.receive(10)
-    agent.receive(10)
-    agent.close(0)
+    with agent.reader():
+        agent.receive(10)
+        agent.receive(10)
+        agent.close(0)
     assert recorded(journal) == [(LOST,), delivery_at(1), delivery_at(2)]
 
 
@@ -188,7 +189,7 @@ def test_an_unwritable_journal_stops_nothing_and_is_logged_once(make_agent, stat
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     assert agent.status["journal"]["problem"] == "File too large"
     station.deliver(0, b"1")
-    assert agent.receive(10).body == b"1"
+    agent.receive(10).ack()
     agent.close(0)
     logged = [(record.name, record.message) for record in caplog.records if "journal" in record.message]
     assert logged == [("roamcast.transport.witness", "ada: the journal cannot be written: File too large")]
@@ -237,7 +238,7 @@ def test_async_agent_keeps_one_too(credential, station, journal):
         async with AsyncAgent(credential, journal=journal) as agent:
             await asyncio.to_thread(station.welcome)
             station.deliver(0, b"1")
-            await agent.receive(10)
+            await agent.ack(await agent.receive(10))
 
     asyncio.run(run())
     assert recorded(journal) == [(LOST,), delivery_at(1)]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import threading
-
 import pytest
 
 from roamcast.mh_agent import AgentSettings, Discontinuity, StateLost, clock
@@ -190,12 +188,10 @@ def test_the_event_of_a_failed_reader_and_a_parked_one_are_redelivered(make_agen
     agent = make_agent(acknowledge="manual")
     station.welcome()
     station.deliver(0, b"1", b"2")
-    seen = []
-    for work in (lambda: agent.receive(10) and 1 / 0, lambda: seen.append(agent.receive(10))):
-        reader = threading.Thread(target=work)
-        reader.start()
-        reader.join()
-    assert (seen[0].body, seen[0].redelivered) == (b"1", True)
+    with pytest.raises(ValueError), agent.reader():
+        raise ValueError(agent.receive(10))
+    again = agent.receive(10)
+    assert (again.body, again.redelivered) == (b"1", True)
     agent.receive(10).ack()
     assert agent.status["parked"] == 1
     agent.close(0)

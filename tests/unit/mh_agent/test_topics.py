@@ -57,6 +57,7 @@ def test_a_topic_from_the_call_to_its_last_event(make_agent, station):
     assert end == Subscription(None, 0, "weather", "unsubscribed")
     assert receipt.wait(10) == "stored"
     assert receipt.id == (1, 5)
+    agent.ack([change, value, message, end])
     agent.close()
     while station.expect(Ack).cursor != 3:
         pass

@@ -46,7 +46,7 @@ class Run:
 )
 def test_an_event_is_stored_restored_and_released(event, stored):
     first = Run()
-    assert first.parking.park(event)
+    first.parking.park(event)
     assert first.save() == [[12, 1, stored]]
     second = Run(first)
     assert repr(second.parking.take()) == repr(replace(event, token=-1))
@@ -68,8 +68,11 @@ def test_events_of_several_runs_and_incarnations_keep_their_order():
 def test_the_limits_include_events_of_earlier_runs(size, room):
     message = replace(MESSAGE, body=bytes(size))
     first = Run()
-    assert sum(first.parking.park(replace(message, token=token)) for token in range(1, 2_000)) == room
+    for token in range(1, room + 1):
+        assert not first.parking.is_full
+        first.parking.park(replace(message, token=token))
+    assert first.parking.is_full
     second = Run(first)
-    assert not second.parking.park(message)
+    assert second.parking.is_full
     second.parking.release(-1)
-    assert second.parking.park(message)
+    assert not second.parking.is_full
