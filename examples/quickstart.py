@@ -15,7 +15,7 @@ TIMEOUT_S = 60.0
 
 
 def next_message(agent: Agent) -> Message:
-    """Receive and print the next message. Calling `receive` acknowledges the previous one."""
+    """Receive and print the next message. It comes again in the next run unless the caller acknowledges it."""
     event = agent.receive(timeout=TIMEOUT_S)
     if not isinstance(event, Message):  # None after a timeout, or another kind of event
         raise SystemExit(f"{agent.name} expected a message and received {event}")
@@ -28,14 +28,15 @@ def talk(alice_credential: Path, bob_credential: Path) -> None:
     with Agent(alice_credential) as alice, Agent(bob_credential) as bob:
         alice.broadcast(b"hello, everybody")
         alice.send("bob", b"only for you")
-        next_message(bob)
+        next_message(bob).ack()
         question = next_message(bob)
 
         bob.move("s1")  # pending messages follow Bob, exactly once and in order
         # If Bob dies here, he gets the question again. The key keeps him from answering twice.
         bob.reply(question, b"hello, alice", idempotency_key=question.key_text)
-        next_message(alice)  # a sender receives its own broadcast, at its place in the causal order
-        next_message(alice)
+        question.ack()
+        next_message(alice).ack()  # a sender receives its own broadcast, at its place in the causal order
+        next_message(alice).ack()
 
 
 def main() -> None:

@@ -54,6 +54,7 @@ def print_next_message(agent: Agent, cipher: GroupCipher) -> None:
         raise SystemExit(f"{agent.name} expected a message and received {event}")
     plaintext = cipher.decrypt(event.sender, event.body)
     print(f"{agent.name} received from {event.sender}: {plaintext.decode()}")
+    event.ack()
 
 
 def talk(alice_credential: Path, bob_credential: Path, cipher: GroupCipher) -> None:

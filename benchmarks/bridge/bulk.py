@@ -55,8 +55,9 @@ class Figures(NamedTuple):
 
 
 def _note_delays(phone: Agent, delays: list[float]) -> None:
-    while isinstance(event := phone.receive(TIMEOUT_S), Message) and event.text != "end":
-        delays.append(time.monotonic() - float(event.text))
+    with phone.reader():
+        while isinstance(event := phone.receive(TIMEOUT_S), Message) and event.text != "end":
+            delays.append(time.monotonic() - float(event.text))
 
 
 def _wake_delays(group: LargeGroup, sent_at: dict[str, float]) -> list[float]:

@@ -66,8 +66,9 @@ def _offer(emit: Callable[[str], object], rate: float, seconds: float) -> int:
 
 
 def _note_delays(phone: Agent, delays: list[float]) -> None:
-    while isinstance(event := phone.receive(ANSWER_S_MAX), Message) and event.text != "end":
-        delays.append(time.time() - float(event.text))
+    with phone.reader():
+        while isinstance(event := phone.receive(ANSWER_S_MAX), Message) and event.text != "end":
+            delays.append(time.time() - float(event.text))
 
 
 @contextmanager

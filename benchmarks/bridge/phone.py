@@ -27,6 +27,7 @@ def receive_batches(agent: Agent, count: int) -> float:
     while count > 0:
         if not (events := agent.receive_many(BATCH, ANSWER_S_MAX / 2)):
             raise TimeoutError(f"{count} messages are missing")
+        agent.ack(events)
         count -= len(events)
     return time.monotonic()
 

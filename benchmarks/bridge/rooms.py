@@ -62,9 +62,11 @@ class Delays(NamedTuple):
 def _delay_s(writer: Agent, reader: Agent) -> float:
     started = time.monotonic()
     writer.send("backend", LINE, headers={"room": "small"})
-    if not isinstance(reader.receive(ANSWER_S_MAX), Message):
+    if not isinstance(line := reader.receive(ANSWER_S_MAX), Message):
         raise ChildFailed("the line of the small room is missing")
-    return time.monotonic() - started
+    delay_s = time.monotonic() - started
+    line.ack()
+    return delay_s
 
 
 def measure(workdir: Path, url: str, way: str, are_attached: bool, devices: int, seconds: float) -> Delays:

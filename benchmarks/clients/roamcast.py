@@ -13,7 +13,6 @@ class RoamcastClient:
 
     def __init__(self, credential: Path, **options: Any) -> None:
         self.agent = Agent(credential, **options)
-        self._acknowledges = options.get("acknowledge") == "manual"
 
     def is_attached(self) -> bool:
         return bool(self.agent.status["state"] == "open")
@@ -27,8 +26,7 @@ class RoamcastClient:
     def receive(self, timeout_s: float) -> bytes | None:
         if (event := self.agent.receive(timeout_s)) is None:
             return None
-        if self._acknowledges:
-            event.ack()
+        event.ack()
         return body_of(event)
 
     def suspend(self) -> None:

@@ -75,6 +75,7 @@ def _wake(agent: Agent) -> float:
     agent.suspend()
     if not isinstance(event, Message):
         raise CommandFailed(f"{agent.name} received {event} instead of its backlog")
+    event.ack()
     return 1_000 * took
 
 

@@ -49,9 +49,10 @@ class AgentClient(outage_load.Client):
                 self.note_confirmed()
 
     def _receive(self) -> None:
-        while self._running:
-            if isinstance(event := self.agent.receive(POLL_S), Message):
-                self.note_received(event.body)
+        with self.agent.reader():
+            while self._running:
+                if isinstance(event := self.agent.receive(POLL_S), Message):
+                    self.note_received(event.body)
 
     def place(self, station: Station) -> None:
         """Move to `station`, and wait for the session. Raises GroupError on timeout."""

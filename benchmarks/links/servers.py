@@ -42,7 +42,7 @@ def serve_roamcast(workdir: Path, injector: FaultInjector, stations: int = 1) ->
         mobile = group.credential(MOBILE)
         mobile.write_text(with_routes(mobile.read_text(), {station.hosts: proxy.endpoint}))
         group.start()
-        yield Server(proxy, lambda name: RoamcastClient(group.credential(name), acknowledge="manual"))
+        yield Server(proxy, lambda name: RoamcastClient(group.credential(name)))
 
 
 @contextmanager

@@ -68,8 +68,8 @@ class RoamcastLoad(ClientLoad):
             if reply_to is not None:
                 for event in events:
                     agent.send(reply_to, body_of(event))
+            agent.ack(events)
             if bodies[-1] == last:
-                events[-1].ack()
                 break
         return bodies
 

@@ -33,10 +33,10 @@ class RecordingAgent(threading.Thread):
 
     def run(self) -> None:
         """Receive messages until `close`."""
-        while self._running:
-            event = self.agent.receive(POLL_S)
-            if isinstance(event, Message):
-                self.received.append((STAMP.unpack_from(event.body)[0], time.monotonic_ns()))
+        with self.agent.reader():
+            while self._running:
+                if isinstance(event := self.agent.receive(POLL_S), Message):
+                    self.received.append((STAMP.unpack_from(event.body)[0], time.monotonic_ns()))
 
     def await_station(self, station: str | None) -> tuple[str, float]:
         """Wait for an open session, at `station` if not None. Return the station and the time of the status change."""

@@ -21,6 +21,7 @@ Use it in a loop:
     for event in agent:
         if (update := client.handle(event)) is not None:
             print(update)
+        event.ack()
 """
 
 from __future__ import annotations

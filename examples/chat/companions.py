@@ -37,6 +37,8 @@ class Companion(threading.Thread):
                 update = None if event is None else client.handle(event)
                 if update is not None and update.person not in NAMES:
                     self.react(client, update)
+                if event is not None:
+                    event.ack()
                 if all(room in client.rooms for room in self.rooms):
                     self.ready.set()
                 self.idle(client)

@@ -82,12 +82,14 @@ class Session:
     # ---- events ----
 
     def _step(self) -> None:
-        event = self.agent.receive(timeout=POLL_S)  # acknowledges the previous event, which has been shown
+        event = self.agent.receive(timeout=POLL_S)
         handled = None if event is None else self.client.handle(event)
         for update in (handled, *self.client.failures()):
             if update is not None:
                 self._follow(update)
                 self.show(format_update(update))
+        if event is not None:
+            event.ack()
         while not self._states.empty():
             self._show_state(self._states.get())
 

@@ -142,7 +142,6 @@ class Host(threading.Thread):
         try:
             agent = Agent(
                 command["file"],
-                acknowledge="manual",
                 via=command.get("via", "auto"),
                 on_status=self._on_status,
                 journal=command.get("journal"),
@@ -156,7 +155,7 @@ class Host(threading.Thread):
             self._reply(command)
             while self._close_command is None:
                 self._step(agent)
-            self._acknowledge()
+            self._acknowledge(agent)
         self._log_receipts()
         self._log_changed_receipts()
         self._log.write("end", self.host)
@@ -300,7 +299,7 @@ class Host(threading.Thread):
             self._reading = False
             return
         if event is None:
-            self._acknowledge()
+            self._acknowledge(agent)
         elif isinstance(event, Message) and not event.retained:
             uid = unpack(event)
             topic_fields = {"topic": event.topic, "stamp": event.stamp} if event.topic else {}
@@ -309,9 +308,9 @@ class Host(threading.Thread):
             self._answer(agent, event)
             self._unacknowledged.append((uid, event))
             if len(self._unacknowledged) >= self._rng.randint(1, self._ack_every):
-                self._acknowledge()
+                self._acknowledge(agent)
         else:
-            self._acknowledge()
+            self._acknowledge(agent)
             self._log_notification(agent, event)
 
     def _answer(self, agent: Agent, message: Message) -> None:
@@ -340,11 +339,11 @@ class Host(threading.Thread):
             epoch = status["epoch"] if status["state"] == "open" else 0
             self._log.write("change_acked", self.host, topic=event.topic, epoch=epoch)
 
-    def _acknowledge(self) -> None:
+    def _acknowledge(self, agent: Agent) -> None:
         if self._unacknowledged:
-            uid, message = self._unacknowledged[-1]
+            uid, _ = self._unacknowledged[-1]
             self._log.write("acking", self.host, uid=uid)
-            message.ack()
+            agent.ack(message for _, message in self._unacknowledged)
             self._log.write("acked", self.host, uid=uid)
             self._unacknowledged.clear()
 

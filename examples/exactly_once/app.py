@@ -43,10 +43,11 @@ def send_notes(agent: Agent) -> None:
         db.execute("UPDATE notes SET sent = 1 WHERE id = ?", (row,))
 
 
-with Agent(sys.argv[1]) as agent, agent.reader():
+with Agent(sys.argv[1]) as agent:
     send_notes(agent)  # at every start
     for text in sys.argv[2:]:
         write_note(agent, text)
     for event in agent.drain():  # an app that stays open iterates over `agent`
         if isinstance(event, Message) and event.sender == "office":
             take_job(agent, event)
+        event.ack()

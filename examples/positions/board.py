@@ -72,6 +72,7 @@ class Board(threading.Thread):
                     if event is not None:
                         with self._mutex:
                             self.handle(event)
+                        event.ack()
                     self._expired = agent.status["live"]["expired"]
         except Error as error:
             self.failure = error

@@ -121,6 +121,8 @@ class Vehicle(threading.Thread):
             event = agent.receive(timeout=left_s)
             if isinstance(event, Message) and not event.own and (arrival := decode(event.body)):
                 self._known_arrivals[event.sender] = arrival["arrivals"]
+            if event is not None:
+                event.ack()
 
     def _report_arrival(self, agent: Agent, place: Place) -> None:
         """Broadcast a new arrival durably."""

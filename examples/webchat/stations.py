@@ -69,3 +69,4 @@ def echo(agent: Agent) -> None:
             if isinstance(event, Message):
                 text = event.body.decode(errors="replace")[:ECHO_CHARS_MAX]
                 agent.reply(event, f"You said: {text}", idempotency_key=event.key_text)
+            event.ack()
