@@ -273,9 +273,9 @@ class Station:
     def receive(self, timeout: float | None = None) -> StationMessage | MailLoss | None:
         """Return the next station mail for this station, or a report that sent mail was lost.
 
-        Each call acknowledges the previous result, as does the result's `ack()`. Unacknowledged results are delivered
-        again after a restart. Call this from one thread only. The first call makes the program the station's only
-        mail reader, which excludes `mss-station mail read`.
+        Call the result's `ack()` when it is done. Unacknowledged results are delivered again after a restart, and
+        count towards `mail-inbox-bytes`. The first call makes the program the station's only mail reader, which
+        excludes `mss-station mail read`.
 
         Args:
             timeout: Seconds to wait, or None to wait without limit.

@@ -168,8 +168,10 @@ class MailStation:
                 f"{settings.outbox_bytes_max} bytes are kept for it",
             )
 
-    def taken(self, upto: int) -> None:
+    def taken(self, upto: int, alone: bool = False) -> None:
         """Mark the inbox as consumed ("taken" by the application) up to position `upto`, and delete that mail.
+
+        With `alone`, only the mail at that position is consumed.
 
         Raises:
             LocalProtocolError: no mail has been delivered at that position.
@@ -177,10 +179,10 @@ class MailStation:
         image = self._image
         if upto > image.inbox_last:
             raise LocalProtocolError(f"inbox position {upto} does not exist; the last one is {image.inbox_last}")
-        if upto > image.inbox_taken:
-            for position in range(image.inbox_taken + 1, upto + 1):
-                self._inbox_bytes -= image.inbox[position].size
-            self._write(DropInbox(upto))
+        first = max(upto if alone else 0, image.inbox_taken + 1)
+        if consumed := [image.inbox[position] for position in range(first, upto + 1) if position in image.inbox]:
+            self._inbox_bytes -= sum(item.size for item in consumed)
+            self._write(DropInbox(upto, alone and next(iter(image.inbox)) < upto))
             self._emit_persist()
 
     # ---- peers ----

@@ -148,6 +148,8 @@ class DropInbox:
     """Delete the inbox up to and including position `upto`, because the application has consumed it."""
 
     upto: int
+    alone: bool = False
+    """Whether earlier mail stays, because the application has not finished it."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -188,7 +190,7 @@ class MailImage:
     inbox_last: int = 0
     """The highest position ever assigned."""
     inbox_taken: int = 0
-    """The position up to which the application has consumed the inbox."""
+    """The position up to which the application has consumed the inbox. It may have consumed later mail too."""
     acknowledged: dict[int, int] = field(default_factory=dict)
     """The highest send number that each receiver has acknowledged."""
     retired: set[int] = field(default_factory=set)
@@ -216,6 +218,8 @@ class MailImage:
             case PutInbox(item):
                 self.inbox[item.position] = item
                 self.inbox_last = max(self.inbox_last, item.position)
+            case DropInbox(position, alone=True):
+                self.inbox.pop(position, None)
             case DropInbox(upto):
                 for position in range(self.inbox_taken + 1, upto + 1):
                     self.inbox.pop(position, None)

@@ -46,6 +46,8 @@ class AckRequest:
     lost: int
     """The destination slot of the loss report; 0 if `upto` applies."""
     result: Future[None]
+    alone: bool = False
+    """Whether it covers no earlier mail. A program may finish its mail in any order, whereas a command does not."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -55,7 +57,7 @@ class _Received:
     def ack(self) -> None:
         """Acknowledge this result, and wait until the acknowledgement is durable.
 
-        It is then never delivered again. Acknowledging a message also acknowledges all earlier messages.
+        It is then never delivered again. This covers no other result, and any thread may call it.
 
         Raises:
             StationStopped: The station has stopped, and the result may be delivered again after a restart.
@@ -126,8 +128,6 @@ class Mailbox:
         self._offers: deque[Offer] = deque()
         self._unfinished: set[Future[Any]] = set()
         """The results of all unfinished requests."""
-        self._unacknowledged: Offer | None = None
-        """The last result of `receive`, until it is acknowledged."""
         self._reader: object = None
 
     # ---- called by the program ----
@@ -159,10 +159,7 @@ class Mailbox:
         with self._changed:
             if self._closed_reason is not None:
                 raise StationStopped(self._closed_reason)
-            before, self._unacknowledged = self._unacknowledged, None
         self.become_reader(self, PROGRAM)
-        if before is not None:
-            self._submit(self._ack_request(before))
         with self._changed:
             while self._closed_reason is None and not self._offers:
                 left = None if end is None else end - time.monotonic()
@@ -171,22 +168,15 @@ class Mailbox:
                 self._changed.wait(left)
             if self._closed_reason is not None:
                 raise StationStopped(self._closed_reason)
-            offer = self._unacknowledged = self._offers.popleft()
+            offer = self._offers.popleft()
         if offer.lost:
             return MailLoss(lambda: self._acknowledge(offer), offer.station, offer.numbers)
         return StationMessage(lambda: self._acknowledge(offer), offer.station, offer.body, offer.number)
 
     def _acknowledge(self, offer: Offer) -> None:
-        self._check_process()
-        with self._changed:
-            if self._unacknowledged is offer:
-                self._unacknowledged = None
-        taking = self._ack_request(offer)
+        taking = AckRequest(offer.position, offer.lost, Future(), alone=True)
         self._submit(taking)
         taking.result.result()
-
-    def _ack_request(self, offer: Offer) -> AckRequest:
-        return AckRequest(offer.position, offer.lost, Future())
 
     def _settled(self, result: Future[Any]) -> None:
         with self._changed:
@@ -235,7 +225,7 @@ class Mailbox:
             self._changed.notify_all()
 
     def withdraw(self, upto: int, lost: int) -> None:
-        """Remove the offers that an acknowledgement covers, which may come from another reader."""
+        """Remove the offers that the acknowledgement of a command covers."""
         with self._changed:
             self._offers = deque(
                 each for each in self._offers if (each.lost != lost if lost else each.lost or each.position > upto)
@@ -255,7 +245,7 @@ class Mailbox:
             left, self._unfinished = self._unfinished, set()
             self.requests.clear()
             self._offers.clear()
-            self._unacknowledged = self._reader = self.reader = None
+            self._reader = self.reader = None
             self._changed.notify_all()
         for result in left:
             error = MailUnknown(f"{text}; the outcome of this call is unknown") if result.running() else None

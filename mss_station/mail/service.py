@@ -384,10 +384,11 @@ class MailService:
             LocalProtocolError: The position has not been delivered.
         """
         if not request.lost:
-            self.core.taken(request.upto)
+            self.core.taken(request.upto, request.alone)
         elif self.losses.pop(request.lost, None) is not None:
             self._writes.append(DropMailLost(request.lost))
-        self._mailbox.withdraw(request.upto, request.lost)
+        if not request.alone:  # the program has taken its own offers
+            self._mailbox.withdraw(request.upto, request.lost)
 
     def unread(self, after: int) -> Iterator[Offer]:
         """Yield the durable, unacknowledged mail beyond the inbox position `after`, in order."""

@@ -94,7 +94,7 @@ class _MailBatch:
         self.records: dict[Key, int | None] = {}
         self.out: dict[tuple[int, int], Mail | None] = {}
         self.held: dict[MailId, Mail | None] = {}
-        self.inbox: dict[int, InboxItem] = {}
+        self.inbox: dict[int, InboxItem | None] = {}
         self.last: int | None = None
         self.taken: int | None = None
         self.acked: dict[int, int] = {}
@@ -122,6 +122,8 @@ class _MailBatch:
                 self.inbox[item.position] = item
                 # The highest position is kept apart, because a `DropInbox` may remove the item before it is written.
                 self.last = max(self.last or 0, item.position)
+            case DropInbox(position, alone=True):
+                self.inbox[position] = None
             case DropInbox(upto):
                 self.inbox = {position: item for position, item in self.inbox.items() if position > upto}
                 self.taken = upto
@@ -153,7 +155,8 @@ def write_mail(connection: Connection, writes: Sequence[MailStoreWrite]) -> None
     MAIL_OUT.put(connection, [(mail.number, mail.dst, _header(mail), mail.body) for mail in batch.out.values() if mail])
     held = {key: (*key, _header(mail), mail.body) if mail else None for key, mail in batch.held.items()}
     MAIL_HELD.change(connection, held)
-    MAIL_INBOX.put(connection, [(item.position, item.src, item.number, item.body) for item in batch.inbox.values()])
+    inbox = {(at,): (at, item.src, item.number, item.body) if item else None for at, item in batch.inbox.items()}
+    MAIL_INBOX.change(connection, inbox)
     if batch.taken is not None:
         MAIL_INBOX.delete(connection, "WHERE position <= ?", [(batch.taken,)])
     if batch.last is not None or batch.taken is not None:

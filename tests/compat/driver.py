@@ -79,7 +79,7 @@ class Driver:
 
     def receive(self, host: str) -> tuple[Any, ...]:
         """Return the next event as a tuple that starts with its kind."""
-        event = self._agents[host].receive(TIMEOUT_S)
+        event = self._next(host, TIMEOUT_S)
         assert event is not None, f"{host} received nothing in {TIMEOUT_S} s: {self.status(host)}"
         match type(event).__name__:
             case "Message" if getattr(event, "topic", None):
@@ -93,8 +93,13 @@ class Driver:
 
     def next_fields(self, host: str, *names: str, timeout_s: float = TIMEOUT_S) -> tuple[Any, ...] | None:
         """Return these attributes of the next event, or None after the timeout."""
-        event = self._agents[host].receive(timeout_s)
+        event = self._next(host, timeout_s)
         return event and tuple(getattr(event, name) for name in names)
+
+    def _next(self, host: str, timeout_s: float) -> Any:
+        """Return the next event. The block acknowledges it, unless the agent was opened in manual mode."""
+        with self._agents[host].reader():
+            return self._agents[host].receive(timeout_s)
 
     def acknowledge_next(self, host: str, *names: str) -> tuple[Any, ...]:
         """Acknowledge the next event, and return these of its attributes."""

@@ -86,6 +86,7 @@ class Stage(ABC):
         for host, agent in self.agents.items():
             while host not in self.idle and (events := agent.receive_many(1_000, timeout=0)):
                 self.events[host] += events
+                agent.ack(events)
 
 
 @contextmanager

@@ -10,6 +10,7 @@ def texts(agent, last="end"):
     """Return the texts of the messages before `last`."""
     found = []
     while (event := agent.receive(TIMEOUT_S)) is not None:
+        event.ack()
         if isinstance(event, Message):
             if event.text == last:
                 return found
@@ -33,7 +34,19 @@ def wait_replicated(stations):
 
 
 def bodies(agent):
-    return [event.body for event in agent.drain(timeout=TIMEOUT_S) if isinstance(event, Message)]
+    return [event.body for event in drained(agent) if isinstance(event, Message)]
+
+
+def drained(agent):
+    """Return the events of a drain, and acknowledge them."""
+    with agent.reader():
+        return list(agent.drain(TIMEOUT_S))
+
+
+def take(agent, timeout=TIMEOUT_S):
+    """Return the next event or None, and acknowledge it."""
+    with agent.reader():
+        return agent.receive(timeout)
 
 
 def assert_refused(credential):

@@ -109,6 +109,7 @@ def expect(agent: Agent, bodies: list[bytes]) -> None:
         event = agent.receive(max(0, end - time.monotonic()))
         assert isinstance(event, Message), f"{number} of {len(bodies)} messages arrived"
         assert event.body == body
+        event.ack()
 
 
 def stream(group: Group, count: int, size: int, both_ways: bool = False) -> Transfer:

@@ -26,14 +26,17 @@ LISTENER = """
     signal.signal(signal.SIGTERM, lambda *_: stopped.append(True))
     def note(what, *values):
         log.write(" ".join(map(str, (time.monotonic(), what, *values))) + "\\n")
-    with Agent(sys.argv[1], journal=sys.argv[2], acknowledge="manual") as agent, open(sys.argv[3], "w", 1) as log:
+    with Agent(sys.argv[1], journal=sys.argv[2]) as agent, open(sys.argv[3], "w", 1) as log:
         agent.broadcast(b"here I am")
+        held = []
         while (message := agent.receive(0.5)) is not None or not stopped:
             if message is not None:
                 note("delivered", *message.id)
+                held.append(message)
                 if rng.random() < 0.3:
                     note("acking")
-                    message.ack()
+                    agent.ack(held)
+                    held.clear()
                     note("acked")
 """
 

@@ -27,7 +27,7 @@ def enrol(group: LocalGroup, name: str):
     """Return an open office, and the credential of a phone that has had a session."""
     with group.agent(name) as phone:
         assert phone.send(name, "first session").wait(TIMEOUT_S) == "stored"
-        phone.receive(TIMEOUT_S)
+        phone.receive(TIMEOUT_S).ack()
     return group.agent(f"{name}-office"), group.credential(name)
 
 
@@ -36,6 +36,7 @@ def messages_until(agent: Agent, last: str) -> list[Message]:
     while not found or found[-1].text != last:
         event = agent.receive(TIMEOUT_S)
         assert event is not None, found
+        event.ack()
         if isinstance(event, Message):
             found.append(event)
     return found
@@ -51,6 +52,7 @@ def test_a_drain_completes_on_a_topic_that_is_never_silent(group):
     with Agent(credential, suspended=True) as phone:
         events, texts = phone.drain(TIMEOUT_S), []
         for event in events:
+            event.ack()
             if isinstance(event, Message):
                 texts.append(event.text)
                 if len(texts) > 690:
@@ -141,7 +143,7 @@ with Agent(credential, state=f"{volume}/state", suspended=True) as phone, contex
 with open(f"{volume}/photos", "wb", buffering=0) as file, contextlib.suppress(OSError):
     while True:
         file.write(bytes(4096))
-with Agent(credential, state=f"{volume}/state", suspended=True) as phone:
+with Agent(credential, state=f"{volume}/state", suspended=True) as phone, phone.reader():
     print(sent, *[event.text for event in phone.drain(120) if hasattr(event, "text")])
     phone.resume()
     assert phone.send(office, "last").wait(120) == "stored"

@@ -111,8 +111,9 @@ def test_catch_up_waits_for_a_parked_event(app, pool):
 
 def test_catch_up_completes_in_an_app_that_never_stops_sending(app, pool):
     def echo():
-        for _ in app.agent:
+        for event in app.agent:
             app.agent.send(app.agent.name, "again")
+            event.ack()
 
     pool.submit(echo)
     assert app.agent.catch_up(TIMEOUT_S)
@@ -207,19 +208,22 @@ def test_a_drain_that_is_kept_after_break_does_not_block_later_drains(app, pool)
     assert app.saved[0] == "answer" and not kept.complete
 
 
-async def save(events, saved):
+async def save(events, saved, agent=None):
+    """Save the texts. Without `agent`, a block must acknowledge the events."""
     async for event in events:
         await asyncio.sleep(OVERTAKING_S if event.text == "question" else 0)
         saved.append(event.text)
+        if agent is not None:
+            await agent.ack(event)
 
 
-@pytest.mark.parametrize("block", [nullcontext, AsyncAgent.reader], ids=["separate readers", "one block"])
+@pytest.mark.parametrize("block", [nullcontext, AsyncAgent.reader], ids=["ack", "one block"])
 def test_drains_in_tasks_keep_the_order_and_all_complete(credential, block):
     async def run():
         async with AsyncAgent(credential, suspended=True) as agent:
             saved, drains = [], [agent.drain(TIMEOUT_S) for _ in range(3)]
             with block(agent):
-                await asyncio.gather(*(save(drain, saved) for drain in drains))
+                await asyncio.gather(*(save(drain, saved, agent if block is nullcontext else None) for drain in drains))
             assert (saved, [drain.complete for drain in drains], agent.status["state"]) == (TEXTS, [True] * 3, "off")
 
     asyncio.run(run())
@@ -233,9 +237,10 @@ def test_a_task_that_outlasts_its_drain_is_not_overtaken(credential):
                 await agent.resume()
                 assert await agent.wait_for(lambda: agent.status["in_hand"] > 0, TIMEOUT_S)
                 async for event in agent.drain(0.1):
-                    await asyncio.create_task(save(agent.drain(OVERTAKING_S), saved))
+                    await asyncio.create_task(save(agent.drain(OVERTAKING_S), saved, agent))
                     saved.append(event.text)
-            await save(agent.drain(TIMEOUT_S), saved)
+                    await agent.ack(event)
+            await save(agent.drain(TIMEOUT_S), saved, agent)
             assert saved == TEXTS
 
     asyncio.run(run())
@@ -248,14 +253,15 @@ def test_a_cancelled_drain_passes_its_turn_on(credential, held):
             saved, first, second = [], agent.drain(1e6), agent.drain(TIMEOUT_S)
 
             async def hang():
-                await anext(first)
-                await asyncio.Future()
+                with agent.reader():
+                    await anext(first)
+                    await asyncio.Future()
 
             task = asyncio.create_task(hang())
             while agent.status["state"] == "off" or agent.status["unacknowledged"] - agent.status["in_hand"] < held:
                 await asyncio.sleep(0.001)
             task.cancel()
-            await save(second, saved)
+            await save(second, saved, agent)
             assert (saved, second.complete, agent.status["state"]) == (TEXTS, True, "off")
 
     asyncio.run(run())
@@ -269,7 +275,7 @@ def test_catch_up_in_asyncio(credential):
             cancelled.cancel()
             assert await agent.wait_for(lambda: agent.status["state"] == "off", TIMEOUT_S)
             saved = []
-            tasks.create_task(save(agent, saved))
+            tasks.create_task(save(agent, saved, agent))
             assert await asyncio.gather(agent.catch_up(TIMEOUT_S), agent.catch_up(TIMEOUT_S)) == [True, True]
             assert (saved, agent.status["state"]) == (TEXTS, "off")
             await agent.resume()

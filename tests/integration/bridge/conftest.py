@@ -77,6 +77,7 @@ def messages(agent, count):
     while len(received) < count:
         event = agent.receive(TIMEOUT_S)
         assert event is not None, f"only {len(received)} of {count} messages arrived"
+        event.ack()
         if isinstance(event, Message):
             received.append(event)
     return received

@@ -43,8 +43,9 @@ class Rider(threading.Thread):
             if self.is_sending and (room := IN_FLIGHT - len(self.keys) + len(self.answers)) > 0:
                 bodies = [str(len(self.keys) + offset) for offset in range(room)]
                 self.keys += [receipt.key for receipt in self.agent.send_many(self.backend, bodies)]
-            for event in self.agent.receive_many(20, timeout=0.2):
+            for event in (events := self.agent.receive_many(20, timeout=0.2)):
                 self.answers.append((event.text, event.in_reply_to) if isinstance(event, Message) else event)
+            self.agent.ack(events)
 
     def stop(self):
         self.is_running = False
@@ -99,6 +100,7 @@ def test_every_request_is_booked_and_answered_once_and_in_order(backend, postgre
     for rider in riders:
         while (event := rider.agent.receive(60)).text != "end":
             rider.answers.append((event.text, event.in_reply_to))
+            event.ack()
         assert rider.answers == [(str(number), key) for number, key in enumerate(rider.keys)]
         booked = backend.sql("SELECT body::int FROM ledger WHERE sender = %s ORDER BY id", rider.agent.name)
         assert booked == [(number,) for number in range(len(rider.keys))]

@@ -20,4 +20,5 @@ with Agent(sys.argv[1], via="relay", proxy=False) as agent:
                 sent += 1
         while (event := agent.receive(0.05)) is not None:
             print(answer := event.text if isinstance(event, Message) else repr(event), flush=True)
+            event.ack()
     print(sent)

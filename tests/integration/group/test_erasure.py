@@ -13,7 +13,7 @@ from roamcast.mss_station import HostRevoked, NewHost
 from roamcast.mss_station.store.secure_deletion import REBUILD_BYTES_MAX
 from roamcast.mss_station.testing import LocalGroup
 from tests.integration.audited_logs import assert_audit_is_clean
-from tests.integration.outcomes import assert_refused, bodies, stored
+from tests.integration.outcomes import assert_refused, bodies, drained, stored
 from tests.support.forking import run_forked
 from tests.support.remains import marked, marks_in
 from tests.support.unconfirmed_enrolments import enrol_unconfirmed, launch
@@ -29,7 +29,7 @@ def retained_at(group, station):
     """Return the retained bodies, and the hosts with presence, that a new subscriber gets from the station."""
     with group.agent(f"new-{len(group.credentials)}", station.id) as agent:
         stored(*map(agent.subscribe, ("news", "motd", "pos.*", "$presence/*")))
-        events = list(agent.drain(timeout=TIMEOUT_S))
+        events = drained(agent)
     present = {event.host for event in events if isinstance(event, Presence)}
     return [event.body for event in events if isinstance(event, Message)], present
 

@@ -157,6 +157,7 @@ from roamcast.mh_agent import Agent
 with Agent("ada.toml") as agent:
     agent.broadcast(b"on the road")
     for event in agent:
+        event.ack()
         print(event.own, event.body, flush=True)
 """
     command = [sys.executable, "-c", program]

@@ -19,7 +19,7 @@ def group():
 def publish_to_an_absent_member(group):
     """Store a message for Bob, who is offline. Return the agent of its sender."""
     ada = group.agent("ada", "s1")
-    with Agent(group.credential("bob")) as bob:
+    with Agent(group.credential("bob")) as bob, bob.reader():
         bob.subscribe("room")
         assert bob.receive(PATIENCE_S).state == "subscribed"
         bob.send("ada", "joined")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from roamcast.mh_agent import Subscription
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.outcomes import drained
 from tests.support.waiting import until
 
 COURIERS = [f"c{number}" for number in range(6)]
@@ -18,12 +19,12 @@ def test_a_dispatcher_follows_the_fleet_across_restarts_and_stations() -> None:
         refused = couriers[0].broadcast("forged", topic="pos.c1")
         assert refused.wait(60) == "refused" and "only on its own topic" in refused.reason
 
-        with group.agent("desk", "s1", acknowledge="manual") as desk:
+        with group.agent("desk", "s1") as desk:
             desk.subscribe("pos.*")
             subscription, first = desk.receive(timeout=60), desk.receive(timeout=60)
             assert isinstance(subscription, Subscription) and subscription.state == "subscribed"
             assert (first.topic, first.retained, first.headers) == ("pos.c0", True, {"unit": "deg"})
-            first.ack()
+            desk.ack([subscription, first])
         for courier in couriers:
             assert courier.broadcast("moved", topic=f"pos.{courier.name}").wait(60) == "stored"
         (activity,) = group.admin.topics.activity().values()
@@ -34,7 +35,7 @@ def test_a_dispatcher_follows_the_fleet_across_restarts_and_stations() -> None:
         second.stop()
         second.start()
         desk = group.agent("desk", "s2")
-        assert [(message.topic, message.body, message.retained) for message in desk.drain(timeout=60)] == [
+        assert [(message.topic, message.body, message.retained) for message in drained(desk)] == [
             *((f"pos.{name}", b"start", True) for name in COURIERS[1:]),
             *((f"pos.{name}", b"moved", False) for name in COURIERS),
         ]

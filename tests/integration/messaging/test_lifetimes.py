@@ -6,7 +6,6 @@ import logging
 import subprocess
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -104,7 +103,7 @@ def test_an_expired_retained_message_is_not_delivered_and_clears_no_newer_one(gr
 
 
 def test_a_message_is_not_redelivered_once_it_has_expired(group):
-    sender, worker = group.agent("a6"), group.agent("b6", acknowledge="manual")
+    sender, worker = group.agent("a6"), group.agent("b6")
     stored(sender.send("b6", "failed", ttl=4), sender.send("b6", "end"))
     with pytest.raises(ZeroDivisionError), worker.reader():
         1 / (worker.receive(TIMEOUT_S) is None)
@@ -113,28 +112,27 @@ def test_a_message_is_not_redelivered_once_it_has_expired(group):
 
 
 def test_a_parked_message_keeps_its_times(group):
-    sender, worker = group.agent("a7"), group.agent("b7", acknowledge="manual")
+    sender, worker = group.agent("a7"), group.agent("b7")
     stored(*(sender.send("b7", text, ttl=ttl) for text, ttl in (("brief", 4), ("lasting", LONG_S), ("done", None))))
-    with ThreadPoolExecutor(1) as reader:
-        _, lasting = reader.submit(lambda: [worker.receive(TIMEOUT_S) for _ in range(2)]).result()
-        worker.receive(TIMEOUT_S).ack()
-        assert worker.status["parked"] == 2
-        worker.close()
+    _, lasting, done = (worker.receive(TIMEOUT_S) for _ in range(3))
+    done.ack()
+    assert worker.status["parked"] == 2
+    worker.close()
     outlive(4)
-    worker = group.agent("b7", acknowledge="manual", wait=False)
+    worker = group.agent("b7", wait=False)
     again = worker.receive(TIMEOUT_S)
     assert (again.text, again.time, again.expires_at) == ("lasting", lasting.time, lasting.expires_at)
     assert worker.status["parked"] == 1
 
 
 def test_expired_messages_behind_an_unfinished_one_do_not_close_the_window(group):
-    sender, worker = group.agent("a11"), group.agent("b11", acknowledge="manual")
+    sender, worker = group.agent("a11"), group.agent("b11")
     stored(sender.send("b11", "request"))
     assert worker.receive(TIMEOUT_S).text == "request"
     stored(*sender.send_many("b11", 600 * ["stale"], ttl=1e-6), sender.send("b11", "end"))
     assert texts(worker) == []
     worker.close()
-    assert texts(group.agent("b11", acknowledge="manual")) == ["request"]
+    assert texts(group.agent("b11")) == ["request"]
 
 
 def test_a_long_deadline_is_reported_once(group, caplog):

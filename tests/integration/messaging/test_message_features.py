@@ -12,6 +12,7 @@ import pytest
 from roamcast.mh_agent import Live, Presence, StateLost
 from roamcast.middleware.model.payloads import MARKER
 from roamcast.mss_station.testing import LocalGroup
+from tests.integration.outcomes import take
 from tests.support.waiting import TIMEOUT_S, until
 
 HEADERS = {"type": "job", "token": "t" * 4_000}
@@ -95,15 +96,15 @@ def test_only_the_message_of_a_killed_process_is_redelivered(lone_station):
     killed = subprocess.run([sys.executable, "-c", KILLED_READER, credential], timeout=TIMEOUT_S, check=False)
     assert killed.returncode == -signal.SIGKILL
     eve.send("fay", "second")
-    fay = group.agent("fay", acknowledge="manual")
+    fay = group.agent("fay")
     events = [fay.receive(TIMEOUT_S) for _ in range(2)]
     assert [(event.text, event.redelivered) for event in events] == [("first", True), ("second", False)]
 
     fay.close()
     credential.with_suffix(".state").unlink()
     fay = group.agent("fay")
-    assert isinstance(fay.receive(TIMEOUT_S), StateLost)
-    events = [fay.receive(TIMEOUT_S) for _ in range(2)]
+    assert isinstance(take(fay), StateLost)
+    events = [take(fay) for _ in range(2)]
     assert [(event.text, event.redelivered) for event in events] == [("first", True), ("second", True)]
     assert list(fay.drain(TIMEOUT_S)) == []
     eve.send("fay", "third")

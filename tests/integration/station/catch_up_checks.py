@@ -19,4 +19,5 @@ def events_before_the_end(backend: Agent, phone: Agent) -> list[object]:
         event = phone.receive(timeout=TIMEOUT_S)
         assert event is not None, f"{phone.name} has only received {events}: {phone.status}"
         events.append(event.text if isinstance(event, Message) else event)
+        event.ack()
     return events[:-1]

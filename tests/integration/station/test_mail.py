@@ -24,9 +24,10 @@ def linked(group: Any, until: Until) -> None:
 
 
 def bodies(station: Any, count: int) -> list[bytes]:
-    """Receive the next mails, and acknowledge the last one too."""
+    """Receive the next mails, and acknowledge them."""
     taken = [station.receive(20) for _ in range(count)]
-    taken[-1].ack()
+    for message in taken:
+        message.ack()
     return [message.body for message in taken]
 
 
@@ -98,6 +99,24 @@ def test_the_commands_send_print_and_acknowledge(
     code, _, error = run("mail", "read", second)
     assert code == 3 and "is read by the program in which this station runs" in error
     assert "no reader" in run("status", first)[1] and "0 unread (0 Bytes of 64.0 MiB)" in run("status", second)[1]
+
+
+def test_only_unacknowledged_mail_comes_again(make_group: MakeGroup) -> None:
+    group = make_group(1)
+    station = group.start("s1").station
+    for number in range(5):
+        station.send("s1", b"%d" % number)
+    taken = [station.receive(20) for _ in range(5)]
+    for number in (3, 0, 3):
+        taken[number].ack()
+    assert station.receive(0) is None
+    for expected, done in ([b"1", b"2", b"4"], 1), ([b"1", b"4"], 0), ([b"4"], 0):
+        group.running["s1"].stop()
+        station = group.start("s1").station
+        taken = [station.receive(20) for _ in expected]
+        assert [message.body for message in taken] == expected and station.receive(0) is None
+        taken[done].ack()
+    assert group.running["s1"].status()["mail"]["unread_bytes"] == 0
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:

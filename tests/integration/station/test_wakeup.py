@@ -18,6 +18,7 @@ from roamcast.mss_station import Admin, NotRunning, Waiting
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.net.webhook import WebhookSender
 from roamcast.mss_station.system.files import StationInfo
+from tests.integration.outcomes import bodies
 from tests.integration.station.conftest import move
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -113,7 +114,7 @@ def test_a_signed_report_without_bodies_leads_to_a_drain(start, backend, capsys)
     assert main(["hosts", "waiting", str(admin.path), "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == [{"name": "bob", "direct": True}]
 
-    assert [message.body for message in bob.drain(TIMEOUT_S)] == [b"parcel 1", b"parcel 2"]
+    assert bodies(bob) == [b"parcel 1", b"parcel 2"]
     assert admin.hosts.waiting() == ()
     ada.broadcast(b"closing early")
     assert backend.next_data()["hosts"] == [{"name": "bob", "direct": False}]
@@ -199,4 +200,4 @@ def test_a_peer_reports_the_hosts_of_a_station_that_is_down(start, backend, monk
     group.running["s2"].stop()
     store(ada, "bob", b"m")
     assert backend.next_data() == {"group": "g", "station": "s1", "hosts": [{"name": "bob", "direct": True}]}
-    assert [message.body for message in bob.drain(TIMEOUT_S)] == [b"m"]
+    assert bodies(bob) == [b"m"]

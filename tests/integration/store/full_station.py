@@ -62,6 +62,7 @@ with ExitStack() as stack:
     for number, body in enumerate([*BODIES, b"end"]):
         event = bob.receive(60)
         assert isinstance(event, Message) and event.body == body, f"message {number}\n{station.output()}"
+        event.ack()
     bob.close()
     wait_for(lambda: database_bytes() < DRAINED_BYTES, "the store to shrink")
     assert "disk_has_room" in station.output()

@@ -88,6 +88,7 @@ class Device:
                     self._note(event.state, event.topic)
                 else:
                     self._note(type(event).__name__)
+                event.ack()
         except AgentEnded:
             self.has_ended = True
             self._note("AgentEnded")

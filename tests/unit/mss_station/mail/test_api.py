@@ -182,17 +182,12 @@ def test_a_stop_reports_whether_the_mail_may_have_been_accepted(rig: Rig) -> Non
     assert left.result.done() and taken.result.done()
 
 
-def test_the_next_receive_acknowledges_the_one_before(rig: Rig) -> None:
+def test_receiving_acknowledges_nothing(rig: Rig) -> None:
     rig.mailbox.offer([mail(1), mail(2)])
     first = rig.mailbox.receive(0)
     assert isinstance(first, StationMessage) and (first.sender, first.body, first.number) == ("s2", b"m1", 11)
-    assert not rig.mailbox.requests
     second = rig.mailbox.receive(0)
     assert isinstance(second, StationMessage) and second.body == b"m2"
-    taking = rig.next()
-    assert isinstance(taking, AckRequest) and (taking.upto, taking.lost) == (1, 0)
-    assert rig.mailbox.receive(0) is None
-    assert rig.next().upto == 2
     assert rig.mailbox.receive(0.01) is None and not rig.mailbox.requests
 
 
@@ -203,7 +198,7 @@ def test_ack_returns_when_it_is_durable_and_the_next_receive_adds_nothing(rig: R
     program = Program(message.ack)
     taking = rig.next()
     assert not program.result.done()
-    rig.mailbox.withdraw(taking.upto, taking.lost)
+    assert isinstance(taking, AckRequest) and (taking.upto, taking.lost, taking.alone) == (1, 0, True)
     taking.result.set_result(None)
     program.get()
     second = rig.mailbox.receive(0)
@@ -215,8 +210,11 @@ def test_loss_reports_arrive_with_the_mail_and_are_acknowledged_separately(rig: 
     loss = rig.mailbox.receive(0)
     assert isinstance(loss, MailLoss) and (loss.station, loss.numbers) == ("s3", (4, 5))
     assert isinstance(rig.mailbox.receive(0), StationMessage)
+    program = Program(loss.ack)
     taking = rig.next()
     assert (taking.upto, taking.lost) == (0, 3)
+    taking.result.set_result(None)
+    program.get()
 
 
 def test_mail_consumed_by_another_reader_is_not_delivered(rig: Rig) -> None:
@@ -232,7 +230,7 @@ def test_a_reader_that_waits_is_woken_by_mail_and_by_the_end(rig: Rig) -> None:
     rig.mailbox.offer([mail(1)])
     assert program.get().body == b"m1"
     program = Program(lambda: rig.mailbox.receive(None))
-    rig.next()
+    program._thread.join(0.05)
     rig.mailbox.close("over")
     with pytest.raises(StationStopped):
         program.get()

@@ -79,7 +79,7 @@ class Workload:
             case 15 | 16 | 17:
                 return PutInbox(InboxItem(image.inbox_last + 1, slot, rng.randrange(1, 99), rng.randbytes(30)))
             case 18:
-                return DropInbox(rng.randint(image.inbox_taken, image.inbox_last))
+                return DropInbox(rng.randint(image.inbox_taken, image.inbox_last), alone=rng.random() < 0.5)
             case 19 if rng.random() < 0.2:
                 return PutRetired(slot)
         return None
