@@ -11,8 +11,11 @@ import { addUnsent, type Line, linesOf, save, sendUnsent } from "./chat";
 type Fail = (error: Error) => void;
 
 export function App() {
-  const { state, login, client, discarded, problem } = useAuth(auth);
+  const { state, login, client, outboxes, problem } = useAuth(auth);
   const [error, fail] = useState<Error>();
+  const [user, setUser] = useState<string>(); // who was signed in last, until the app is restarted
+  if (login && login.user !== user) setUser(login.user);
+  const left = outboxes.find((outbox) => outbox.user === user);
 
   async function signIn(name: string) {
     const user = name.toLowerCase();
@@ -24,7 +27,7 @@ export function App() {
   return (
     <View style={styles.screen}>
       {(problem || error) && <Text role="alert">{problem ?? error?.message}</Text>}
-      {discarded > 0 && <Text>{`Unsent messages that the sign-out has discarded: ${discarded}`}</Text>}
+      {left && <Text>{`Still being sent: ${left.pending}. Failed: ${left.failed}. ${left.problem ?? ""}`}</Text>}
       {(state === "starting" || state === "signing-out") && <ActivityIndicator />}
       {state === "signed-out" && <Entry label="Name" action="Sign in" submit={signIn} fail={fail} />}
       {state === "signed-in" && <Chat key={login.id} client={client} fail={fail} />}
@@ -44,7 +47,7 @@ function Chat({ client, fail }: { client: Client; fail: Fail }) {
   useObserver(client, show);
   useEffect(showAndSend, [showAndSend]);
   const failed = useUnsent(client).filter(({ state }) => state !== "pending");
-  // This backend has no accounts, so the host ends its own membership, if it is online. A real app passes `revoke`.
+  // This backend has no accounts, so the host ends its own membership after its outbox. A real app passes `revoke`.
   const signOut = () => auth.signOut({ leave: true }).catch(fail);
 
   return (

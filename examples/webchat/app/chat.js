@@ -14,10 +14,11 @@ function clientOf({ user, token }) {
   return createClient({ user, enrol });
 }
 
+// Here a sign-out deletes the account, so nothing is kept to be sent later.
 function signOut(session, options = { leave: true }) {
   return endSession(session, async () => {
     const client = clientOf(session);
-    await client.signOut(options);
+    await client.signOut({ ...options, discard: true });
     await openHistory(`history ${session.user}`, () => {}).erase();
     if (client.status.discarded) notify(`Unsent messages that the sign-out has discarded: ${client.status.discarded}`);
   });
@@ -88,7 +89,8 @@ function chat(session) {
   });
   $("#kill").onclick = handler(async () => notify((await post("kill", { station: client.status.station })).notice, 10));
   $("#sign-out").onclick = handler(async () => {
-    if (!client.status.outbox || confirm("Signing out discards the messages that are still waiting.")) await signOut(session);
+    const isAllSent = client.status.state !== "starting" && !client.status.outbox;
+    if (isAllSent || confirm("Signing out deletes your account and any messages that are still waiting.")) await signOut(session);
   });
 
   history.replaceState(null, "", `?${new URLSearchParams({ name })}`);

@@ -4,7 +4,7 @@ import { useCallback, useEffect, useInsertionEffect, useMemo, useState, useSyncE
 import { UNKNOWN } from "./auth/status.js";
 import { SavedView } from "./client/saved-view.js";
 import { STARTING } from "./client/snapshots.js";
-import { UnsentView } from "./client/unsent-view.js";
+import { type UnsentList, UnsentView } from "./client/unsent-view.js";
 import type {
   Auth,
   AuthStatus,
@@ -16,7 +16,6 @@ import type {
   EventHandler,
   Login,
   MessageKey,
-  UnsentMessage,
 } from "./index.js";
 
 /** Return who is signed in, with that user's client, and render again when it changes. */
@@ -58,10 +57,10 @@ export function useBatches(client: Client, handler: BatchHandler): void {
  * the tab may have missed events, as after a freeze, that applies to every direct message that has left the list
  * meanwhile.
  *
- * The list is empty until the agent has answered. A request of this tab without an `idempotencyKey` is in it as soon as
- * its send resolves.
+ * The list's `isKnown` is false until the agent has answered, so only then does an empty list mean that there are none.
+ * A request of this tab without an `idempotencyKey` is in it as soon as its send resolves.
  */
-export function useUnsent(client: Client): readonly UnsentMessage[] {
+export function useUnsent(client: Client): UnsentList {
   const view = useMemo(() => new UnsentView(client), [client]);
   return useSyncExternalStore(view.subscribe, view.current, view.current);
 }

@@ -165,7 +165,9 @@ test("erasure leaves nothing in the files or the keystore, also of a state that 
   const agent = await open(CREDENTIAL, { database: options.openDatabase("old.db"), suspended: true });
   await agent.send("bob", "private ".repeat(2000)).then(() => agent.close());
   assert.match(folder.content(), /private/);
-  await createClient({ ...options, adopt: { host: "ada", credential: CREDENTIAL, database: "old.db" } }).signOut();
+  await createClient({ ...options, adopt: { host: "ada", credential: CREDENTIAL, database: "old.db" } }).signOut({
+    discard: true,
+  });
   assert.ok(!/private|secret/.test(folder.content()) && !keys.size);
 });
 
@@ -177,7 +179,7 @@ test("in Node a client adopts a file, and erases it even if it is damaged", asyn
   const httpAgent = { addRequest() {} } as never; // which never connects
   const options = { ...OPTIONS, directory: path, httpAgent, adopt: { host: "ada", credential: CREDENTIAL, state } };
   assert.equal((await node.createClient(options).receipts()).length, 1);
-  await node.createClient(options).signOut({ timeout: 0 });
+  await node.createClient(options).signOut({ discard: true });
   assert.doesNotMatch(content(), /private|secret/);
   for (const file of files()) if (file !== state) writeFileSync(file, "private, and damaged");
   await node.createClient(options).signOut();

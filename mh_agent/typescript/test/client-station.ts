@@ -22,6 +22,10 @@ export class Station {
   acknowledged = 0;
   sessions = 0;
   isSilent = false;
+  /** Whether the host's messages are lost, although its sessions work. */
+  ignoresData = false;
+  /** The code with which each HELLO is refused. */
+  refusal: string | null = null;
   /** Whether the next HELLO is answered with RESET. */
   resetsNext = false;
   /** The host's numbers that the next WELCOME reports as lost. */
@@ -77,7 +81,9 @@ export class Station {
 
   private answer(socket: ScriptedSocket, frame: Frame): void {
     const { received, mails } = this;
-    if (frame[0] === HELLO && this.resetsNext) {
+    if (frame[0] === HELLO && this.refusal) {
+      void socket.say([16, this.refusal, "no"]);
+    } else if (frame[0] === HELLO && this.resetsNext) {
       this.resetsNext = false;
       void socket.say([13, frame[5], received.splice(0).length]);
     } else if (frame[0] === HELLO) {
@@ -89,7 +95,7 @@ export class Station {
       this.acknowledged = acked?.[1] ?? 0;
       void socket.say(...opening(frame, at, { lastNumber: received.length, absent: this.absent.splice(0) }));
       this.mail();
-    } else if (frame[0] === DATA) {
+    } else if (frame[0] === DATA && !this.ignoresData) {
       const number = frame[2];
       received[number - 1] ??= decodeText(frame[5] as never);
       this.acknowledged = Math.max(this.acknowledged, frame[3]);

@@ -79,11 +79,13 @@ class Page {
 
 export class Origin {
   readonly station = new Station();
+  /** The stations of the users who do not use `station`, which serves one host. */
+  readonly stations = new Map<string, Station>();
   readonly former = new MemoryStore();
   /** Called after each commit. If it throws, the commit is reported as failed although it is durable. */
   committed = () => {};
   keystore: Environment["keystore"];
-  private readonly time: Time;
+  readonly time: Time;
   private readonly storages = new Map<string, Storage>();
 
   constructor(private readonly t: TestContext) {
@@ -135,11 +137,12 @@ export class Origin {
       (...values: A) =>
         isKilled ? Promise.reject(new Error("killed")) : action(...values);
     const environment = this.environment("auth", page);
-    const { enrol = OPTIONS.enrol, erase = () => {}, revoke = () => {} } = options;
+    const { enrol = OPTIONS.enrol, erase = () => {}, revoke = () => {}, checkRevoked } = options;
     const auth = new Auth<L>(
-      { enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke) },
+      { ...OPTIONS, enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke), checkRevoked },
       { ...environment, isServiceWorker, openStore: alive(environment.openStore) },
       (own) => newClient({ ...OPTIONS, ...own }, { ...this.environment(own.user, page), isServiceWorker }).client,
+      (own) => this.environment(own.user, page),
     );
     const kill = () => {
       isKilled = true;
@@ -159,7 +162,7 @@ export class Origin {
     const { openStore, withLock, openChannel } = this.storage(name);
     return {
       ...(this.keystore && { keystore: this.keystore }),
-      openSocket: this.station.openSocket,
+      openSocket: () => (this.stations.get(name) ?? this.station).openSocket(),
       openFormerStore: async () => this.former,
       openStore,
       withLock,

@@ -266,7 +266,7 @@ for (const erase of [true, false]) {
     await second.send("bob", "unsent");
     frozen.become("frozen");
     const late = assert.rejects(frozen.send("bob", "late"), { code: "signed-out" });
-    await Promise.all([second.signOut({ erase }), first.signOut({ erase }), origin.pass(5)]);
+    await Promise.all([second.signOut({ erase, discard: erase }), first.signOut({ erase }), origin.pass(5)]);
     frozen.become("visible");
     await late;
     await assert.rejects(origin.open({ enrol }, true).sync(), { code: "signed-out" });
@@ -279,14 +279,14 @@ for (const erase of [true, false]) {
   });
 }
 
-test("a sign-out sends the outbox first, and completes whenever its owner is frozen", async (t) => {
+test("a sign-out sends the outbox, and completes whenever its owner is frozen", async (t) => {
   const origin = new Origin(t);
   for (let turns = 0; turns < 8; turns++) {
     const [first, second] = await origin.three();
     const calls = Promise.all([second.send("bob", "bye"), second.signOut()]);
     for (let turn = 0; turn < turns; turn++) await new Promise(setImmediate);
     first.become("frozen");
-    await calls;
+    await Promise.all([calls, origin.pass(3)]);
     assert.deepEqual([origin.station.received.splice(0), [...origin.store.records.keys()]], [["bye"], ["client"]]);
   }
 });

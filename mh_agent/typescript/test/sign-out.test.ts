@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { AuthOptions, Client, EnrolRequest, MessageKey } from "../src/index.js";
-import { OPTIONS } from "./client-station.js";
+import { OPTIONS, Station } from "./client-station.js";
 import { Origin } from "./client-tabs.js";
 
 const ADA = { user: "ada", id: "login-1", token: "ada's token" };
 const EVE = { user: "eve", id: "login-2", token: "eve's token" };
 const TRACES = /private|secretKey|ada's token/;
+const TEXTS = ["private 1", "private 2"];
 const turns = async (count: number) => {
   for (let turn = 0; turn < count; turn++) await new Promise(setImmediate);
 };
@@ -16,8 +17,7 @@ const turns = async (count: number) => {
 async function queueOnSilentLink(origin: Origin, client: Client): Promise<void> {
   await client.sync();
   origin.station.isSilent = true;
-  await client.sendMany("bob", ["private 1", "private 2"]);
-  await client.subscribe("news");
+  await client.sendMany("bob", TEXTS);
   await origin.pass();
 }
 
@@ -32,40 +32,46 @@ function application(t: TestContext) {
   return { log, options };
 }
 
-test("after an interrupted sign-out, the next client erases the state and never uses its key", async (t) => {
+test("after an interrupted sign-out, the next client completes it, and leaves the outbox to `finishSignOut`", async (t) => {
   const origin = new Origin(t);
   const first = origin.open();
   await queueOnSilentLink(origin, first);
-  void first.signOut();
+  origin.committed = t.mock.fn(
+    () => {},
+    () => first.become("frozen"),
+    { times: 1 },
+  );
+  void first.signOut().catch(() => {});
   await origin.pass(2);
-  first.become("frozen");
-  await origin.pass(0.1);
   origin.station.isSilent = false;
   const { sessions } = origin.station;
 
   await assert.rejects(origin.open({}, true).sync(), { code: "signed-out" });
+  assert.equal(origin.station.sessions, sessions);
+  const [isFinished] = await Promise.all([origin.open().finishSignOut(), origin.pass(1)]);
+  assert.ok(isFinished);
   assert.doesNotMatch(origin.content, TRACES);
   first.become("visible");
   await origin.pass(10);
-  assert.deepEqual([first.status.state, first.status.discarded, origin.station.sessions], ["signed-out", 2, sessions]);
+  assert.deepEqual([first.status.state, origin.station.received], ["signed-out", TEXTS]);
 });
 
-test("a sign-in after an interrupted sign-out is a new device with an empty outbox", async (t) => {
+test("a sign-in after a sign-out keeps the host while its outbox is not empty", async (t) => {
   const origin = new Origin(t);
   const enrol = t.mock.fn(OPTIONS.enrol);
   const first = origin.open({ enrol });
   await queueOnSilentLink(origin, first);
-  void first.signOut().catch(() => {});
-  await origin.pass(2);
-  first.become("frozen");
-  await origin.pass(0.1);
+  const [result] = await Promise.all([first.signOut(), origin.pass(6)]);
+  assert.deepEqual(result, { discarded: 0, pending: 2 });
+  const finished = first.finishSignOut();
   origin.station.isSilent = false;
-  await origin.open({ enrol }).flush();
-  const devices = new Set(enrol.mock.calls.map(({ arguments: [{ device }] }) => device));
-  assert.deepEqual([origin.station.received, devices.size], [[], 2]);
+  const second = origin.open({ enrol });
+  await Promise.all([second.flush(), origin.pass(1)]);
+  await Promise.all([second.close(), origin.pass(1)]);
+  assert.deepEqual([origin.station.received, enrol.mock.callCount(), await finished], [TEXTS, 1, false]);
 });
 
-test("a tab that was running completes the flush of a sign-out, but only within its timeout", async (t) => {
+test("a tab that was running continues a sign-out, and discards nothing however late it wakes", async (t) => {
   for (const delay of [1, 6]) {
     const origin = new Origin(t);
     const [first, second, third] = await origin.three();
@@ -73,18 +79,18 @@ test("a tab that was running completes the flush of a sign-out, but only within 
     origin.station.isSilent = true;
     await second.send("bob", "bye");
     for (const tab of [second, third]) tab.become("frozen");
+    origin.committed = t.mock.fn(
+      () => {},
+      () => first.become("frozen"),
+      { times: 1 },
+    );
     void first.signOut().catch(() => {});
-    await origin.pass(0.5);
-    first.become("frozen");
     await origin.pass(delay);
     origin.station.isSilent = false;
     third.become("visible");
     await origin.pass(1);
-    const expected = delay === 1 ? [["bye"], 0] : [[], 1];
-    assert.deepEqual(
-      [third.status.state, origin.station.received, third.status.discarded],
-      ["signed-out", ...expected],
-    );
+    assert.deepEqual([third.status.state, third.status.discarded], ["signed-out", 0]);
+    assert.deepEqual([await third.finishSignOut(), origin.station.received], [true, ["bye"]]);
   }
 });
 
@@ -102,10 +108,13 @@ test("a sign-out flushes, erases and then revokes, in all tabs, and only signIn 
   const texts = Array.from({ length: 70 }, (_, n) => `private ${n}`);
   await client.sendMany("bob", texts);
   options.revoke.mock.mockImplementation(async () => log.push(`revoke after ${origin.station.received.length}`));
-  assert.deepEqual(await auth.signOut(), { discarded: 0 });
-  await origin.pass(60);
+  const [result] = await Promise.all([auth.signOut(), origin.pass(60)]);
+  assert.deepEqual(result, { discarded: 0, pending: 0 });
   assert.deepEqual([...new Set(log)], ["erase ada", "revoke after 70"]);
-  assert.deepEqual(states, ["signed-out", "signed-in", "signing-out", "signed-out"]);
+  assert.deepEqual(
+    states.filter((state, at) => state !== states[at - 1]),
+    ["signed-out", "signed-in", "signing-out", "signed-out"],
+  );
   assert.equal((await origin.openAuth(options).load()).state, "signed-out");
   assert.doesNotMatch(origin.content, /private|secretKey|token|login-1/);
   assert.equal(options.enrol.mock.callCount(), 1);
@@ -114,16 +123,16 @@ test("a sign-out flushes, erases and then revokes, in all tabs, and only signIn 
   assert.equal(options.enrol.mock.callCount(), 2);
 });
 
-for (const phase of ["its start", "its end"]) {
-  test(`wherever a sign-out is killed near ${phase}, the next start completes it without the key`, async (t) => {
-    for (let count = 2; count < 16; count++) {
+for (const discard of [false, true]) {
+  test(`wherever a sign-out with discard ${discard} is killed, the next start completes it`, async (t) => {
+    for (let count = 2; count < 20; count++) {
       const origin = new Origin(t);
       const { log, options } = application(t);
       const auth = origin.openAuth(options);
       const client = await auth.signIn(ADA);
       client.onEvent(() => {});
       await queueOnSilentLink(origin, client);
-      void auth.signOut({ timeout: phase === "its start" ? 5 : 0, leave: true }).catch(() => {});
+      void auth.signOut({ discard, timeout: count % 2 ? 5 : 0 }).catch(() => {});
       await turns(count);
       auth.kill();
       await origin.pass(0.1);
@@ -134,17 +143,17 @@ for (const phase of ["its start", "its end"]) {
       const shown = t.mock.fn();
       next.onStatus(({ client }) => client && shown());
       await origin.pass(1);
-      const { state, discarded } = next.status;
-      assert.deepEqual([state, discarded, shown.mock.callCount()], ["signed-out", 2, 0], `after ${count} turns`);
+      assert.deepEqual([next.status.state, shown.mock.callCount()], ["signed-out", 0], `after ${count} turns`);
       assert.deepEqual([...new Set(log)], ["erase ada", "revoke login-1"]);
-      assert.deepEqual([origin.station.sessions, origin.station.received], [sessions, []]);
+      const expected = discard ? [sessions, []] : [sessions + 1, TEXTS];
+      assert.deepEqual([origin.station.sessions, origin.station.received], expected);
       assert.doesNotMatch(origin.content, TRACES);
       next.kill();
     }
   });
 }
 
-test("a tab that opens during a sign-out neither shortens its flush nor revokes early", async (t) => {
+test("a tab that opens during a sign-out neither disturbs the sending nor revokes early", async (t) => {
   const origin = new Origin(t);
   const { log, options } = application(t);
   const auth = origin.openAuth(options);
@@ -157,14 +166,11 @@ test("a tab that opens during a sign-out neither shortens its flush nor revokes 
   const next = origin.openAuth(options);
   next.onStatus(() => {});
   await origin.pass(1);
-  assert.deepEqual([next.status.state, log], ["signing-out", []]);
+  assert.deepEqual([next.status.state, log], ["signed-out", ["erase ada"]]);
   origin.station.isSilent = false;
-  client.networkChanged();
-  await origin.pass(1);
-  assert.deepEqual(
-    [await signedOut, origin.station.received, next.status.state],
-    [{ discarded: 0 }, ["bye"], "signed-out"],
-  );
+  await origin.pass(30);
+  await signedOut;
+  assert.deepEqual([origin.station.received, next.status.outboxes, log.at(-1)], [["bye"], [], "revoke login-1"]);
 });
 
 test("a failed erasure holds up the next sign-in, and a failed revocation does not", async (t) => {
@@ -313,7 +319,7 @@ test("a tab that wakes after only the intent was saved does not use the key", as
   await frozen.load();
   frozen.become("frozen");
   origin.committed = t.mock.fn(() => {}, auth.kill, { times: 1 });
-  void auth.signOut().catch(() => {});
+  void auth.signOut({ discard: true }).catch(() => {});
   await origin.pass(60);
   origin.station.isSilent = false;
   const { sessions } = origin.station;
@@ -328,17 +334,25 @@ test("a tab that wakes after only the intent was saved does not use the key", as
   );
 });
 
-test("messages that fail before or during a sign-out count as discarded, unless they were dismissed", async (t) => {
+test("messages that fail before or during a sign-out wait for the same user, unless they were dismissed", async (t) => {
   const origin = new Origin(t);
   const auth = origin.openAuth();
   const client = await auth.signIn(ADA);
   const [dismissed] = await client.sendMany("bob", ["refuse 1", "refuse 2", "fine"]);
   await client.flush().then(() => client.dismiss(dismissed?.key as MessageKey));
   await client.send("bob", "refuse 3");
-  assert.deepEqual(await auth.signOut(), { discarded: 2 });
+  await Promise.all([auth.signOut(), origin.pass(1)]);
+  assert.deepEqual(auth.status.outboxes, [{ user: "ada", pending: 0, failed: 2, problem: null, problemCode: null }]);
+  assert.doesNotMatch(origin.content, /secretKey|refuse 1|fine/);
+  origin.stations.set("ada", new Station());
+  const unsent = await (await auth.signIn({ ...ADA, id: "login-3" })).unsent();
+  assert.deepEqual(
+    unsent.map(({ text, state }) => `${state}: ${text}`),
+    ["refused: refuse 2", "refused: refuse 3"],
+  );
 });
 
-test("a sign-out counts each listed message once, including the requests that await a reply", async (t) => {
+test("`discard` counts each listed message once, including the requests that await a reply", async (t) => {
   const origin = new Origin(t);
   const auth = origin.openAuth();
   const client = await auth.signIn(ADA);
@@ -350,7 +364,9 @@ test("a sign-out counts each listed message once, including the requests that aw
   origin.station.isSilent = true;
   await client.send("bob", "pending request", { expectsReply: true });
   await client.send("bob", "pending");
+  await client.subscribe("news");
   const listed = (await client.unsent()).map(({ text }) => text);
   assert.deepEqual(listed, ["stored", "refuse", "pending request", "pending"]);
-  assert.deepEqual(await auth.signOut({ timeout: 0 }), { discarded: listed.length });
+  assert.deepEqual(await auth.signOut({ discard: true }), { discarded: listed.length, pending: 0 });
+  assert.deepEqual([auth.status.discarded, (await origin.openAuth().load()).discarded], [listed.length, 0]);
 });

@@ -4,7 +4,7 @@
 |--|--|
 | signed-in | has a login with a renewed token; the backend has yet to revoke an earlier login |
 | waiting | signing out: the client still has its key and its outbox, and waits for a handler |
-| erasing | signing out: the client is erased, and the app's `erase` has not finished |
+| erasing | signing out with `discard`: the client is erased, and the app's `erase` has not finished |
 | revoking | signed out, but the backend has yet to revoke the login |
 """
 
@@ -61,7 +61,7 @@ def _reach(group: Deployment, device: Host, stage: str) -> None:
         device.ask("auth", method="signOut", values=[{"timeout": 3_600}])
         device.wait(lambda: _has_saved_intent(device), "the start of the client's sign-out")
     elif stage != "signed-in":
-        device.ask("auth", method="signOut", values=[{"timeout": 0}])
+        device.ask("auth", method="signOut", values=[{"timeout": 0, "discard": True}])
         device.expect("erase" if stage == "erasing" else "revoke")
 
 
@@ -86,11 +86,13 @@ def check(group: Deployment, device: Host, stage: str) -> None:
         assert [event["kind"] for event in device.printed("event")] == ["revoke"]
         status = _auth(device, "signOut")
     assert (status["state"], status["login"]) == ("signed-out", None)
-    assert status["discarded"] == (1 if stage == "signed-in" else 2)
+    assert status["discarded"] == (2 if stage == "erasing" else 0)
+    if stage == "waiting":
+        assert group.call("receive", peer) == ("mail", f"{device.name}-{USER}", b"queued")
     device.expect("revoke", subject=LOGIN["id"])
     assert [event["subject"] for event in device.events("erase")] == ([] if stage == "revoking" else [LOGIN])
     assert device.events("enrol") == []
-    assert list(device.state.glob("*.key")) == []
+    device.wait(lambda: not list(device.state.glob("*.key")), "the erasure of the key")
 
     _auth(device, "signIn", LOGIN | {"id": "login-3"})
     former = json.loads((device.state / "enrolment.json").read_text())

@@ -8,9 +8,10 @@ import json
 import os
 import random
 import secrets
+import signal
 import subprocess
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -264,7 +265,7 @@ def test_an_owner_that_hangs_loses_the_lock_and_cannot_write_when_it_wakes(devic
     assert first.run("client.receipts()") == []
 
 
-def test_signing_out_offline_with_a_frozen_tab_leaves_nothing_for_the_next_user(device, group, bob):
+def test_signing_out_offline_with_a_frozen_tab_shows_nothing_to_the_next_user(device, group, bob):
     frozen, other, tab = [device.open("ada") for _ in range(3)]
     ada = host_of(tab)
     bob.mails(ada, "private mail")
@@ -277,9 +278,12 @@ def test_signing_out_offline_with_a_frozen_tab_leaves_nothing_for_the_next_user(
         traces = ["private mail", "private draft", "secretKey", ada]
         tab.expect(f"stored().then((all) => {traces}.every((trace) => all.includes(trace)))")
         sign_out(tab)
+        tab.expect("stored().then((all) => all.includes('private mail'))", False)
     finally:
         group.relay.start()
     other.expect(STATUS, "Signed out")
+    assert tab.run("client.finishSignOut()")
+    bob.gets(ada, "private draft")
     bob.mails(ada, "private mail, later")
 
     sign_in(tab, "eve")
@@ -294,6 +298,93 @@ def test_signing_out_offline_with_a_frozen_tab_leaves_nothing_for_the_next_user(
     tab.run("client.signOut({ leave: true, timeout: 50 }).then(openChat('eve').erase)")
     assert not [trace for trace in [*traces, eve] if trace in tab.run("stored()")]
     assert bob.agent.send(eve, "the host has left").wait(TIMEOUT_S) == "refused"
+
+
+START_AUTH = """{
+  const record = (name, value) => { localStorage[name] = (localStorage[name] ?? "") + value + " " };
+  const post = { method: "POST", headers: { "Content-Type": "application/json" } };
+  window.auth = roamcast.createAuth({
+    enrol: (request) => {
+      document.cookie = `user=${request.user}`;
+      return fetch("/enrol", { ...post, body: JSON.stringify(request) });
+    },
+    revoke: (id) => record("revoked", id),
+    checkRevoked: async (id) => (localStorage[id] ? { reason: localStorage[id] } : null),
+  });
+  window.texts = [];
+  window.logIn = async (user, id) => {
+    window.client = await auth.signIn({ user, id });
+    client.onEvent(({ text }) => void texts.push(text));
+  };
+  auth.load().then(() => {});
+}"""
+"""An app that uses `createAuth`. Its local storage stands in for the backend's record of revocations."""
+
+
+def open_with_auth(device: Device) -> Tab:
+    tab = device.open()
+    tab.run(START_AUTH)
+    return tab
+
+
+def log_in(tab: Tab, user: str, login: str) -> str:
+    tab.run(f"logIn({user!r}, {login!r})")
+    tab.expect("client.status.state", "open")
+    return host_of(tab)
+
+
+@contextmanager
+def silent_link(group):
+    group.relay.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        group.relay.process.send_signal(signal.SIGCONT)
+
+
+def test_a_signed_out_outbox_outlasts_a_kill_and_leaves_beside_the_next_user(device, group, bob):
+    tab = open_with_auth(device)
+    ada = log_in(tab, "ada", "ada-1")
+    with silent_link(group):
+        tab.run("client.broadcast('last words')")
+        assert tab.run("auth.signOut({ timeout: 0.2 })") == {"discarded": 0, "pending": 1}
+        bob.mails(ada, "private mail")
+        tab.kill()
+        tab, other = open_with_auth(device), open_with_auth(device)
+        tab.run("logIn('eve', 'eve-1')")
+        assert tab.run("client.unsent()") == []
+        assert other.run("[auth.status.outboxes[0].pending, localStorage.revoked]") == [1, None]
+    bob.gets(ada, "last words")
+    other.expect("auth.status.outboxes.length === 0 && localStorage.revoked?.split(' ')[0]", "ada-1")
+    assert not [trace for trace in ("private mail", "last words", ada) if trace in tab.run("stored()")]
+    assert "private mail" not in tab.run("texts")
+
+
+def test_a_new_login_keeps_the_host_until_the_backend_has_revoked_it(device, group, bob):
+    tab = open_with_auth(device)
+    ada = log_in(tab, "ada", "ada-1")
+    with silent_link(group):
+        tab.run("client.broadcast('one')")
+        bob.mails(ada, "waiting")
+        tab.run("logIn('ada', 'ada-2').then(() => client.broadcast('two')).then(() => auth.signOut({ timeout: 0 }))")
+        tab.run("logIn('ada', 'ada-3')")
+    bob.gets(ada, "one", "two")
+    tab.expect("texts.includes('waiting')")
+    assert tab.run("[client.status.name, localStorage.revoked]") == [ada, None]
+
+    group.relay.kill()
+    try:
+        tab.expect("client.status.state !== 'open'")
+        tab.run("client.broadcast('too late').then(() => auth.signOut())")
+        group.admin.hosts.revoke(ada)
+        tab.run("localStorage['ada-1'] = 'too many devices'")
+    finally:
+        group.relay.start()
+    tab.expect("auth.status.outboxes.map(({ failed, problem }) => [failed, problem])", [[1, "too many devices"]])
+    assert log_in(tab, "ada", "ada-4") != ada
+    listed = tab.run("client.unsent().then((all) => all.map(({ text, state, reason }) => [text, state, reason]))")
+    assert listed == [["too late", "refused", "too many devices"]]
+    assert tab.run("localStorage.revoked") == "ada-1 ada-2 ada-3 "
 
 
 def test_a_tab_that_is_closed_during_the_sign_out_leaves_no_session(device):

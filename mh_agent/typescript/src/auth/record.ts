@@ -3,6 +3,7 @@
 import type { Timers } from "../agent/timers.js";
 import type { Environment } from "../client/environment.js";
 import type { SignOutIntent } from "../client/protocol.js";
+import type { OutboxStatus } from "../client/snapshots.js";
 import { within } from "../client/time-limits.js";
 import { RoamcastError } from "../errors.js";
 import { decodeText, encodeText } from "../wire/bytes.js";
@@ -14,13 +15,28 @@ const FORMAT = 1;
 /** A tab that has the lock for this many seconds is frozen. The store refuses its write once the lock is taken. */
 const LOCK_TIMEOUT = 3;
 
+/** The messages that a signed-out user has left in that user's storage. */
+export interface Outbox {
+  user: string;
+  /** The time of the sign-out. */
+  since: number;
+  /** The logins that have used the host, beginning with the one that enrolled it. Empty once they are to be revoked. */
+  ids: string[];
+  status: OutboxStatus;
+  /** Set once the key is erased, and only failed messages remain. */
+  isEnded?: boolean;
+  /** The time at which the application asked to erase them. */
+  discardedAt?: number;
+}
+
 export interface Saved<L extends Login> {
   format: number;
   login: L | null;
-  /** Set from the start of the sign-out of `login`. */
-  ending: Pick<SignOutIntent, "since" | "until" | "leave"> | null;
-  /** The messages that the latest sign-out has discarded. */
-  discarded: number;
+  /** The ids of the earlier logins whose host `login` has inherited, in the order of `Outbox.ids`. */
+  inherited: string[];
+  /** Set from the start of the sign-out of `login`. `heir` is a new login of the same user, which keeps the host. */
+  ending: (Pick<SignOutIntent, "since" | "until" | "leave" | "discard"> & { heir?: L | undefined }) | null;
+  outboxes: Outbox[];
   /** The ids of the ended logins that the backend has yet to revoke. */
   unrevoked: string[];
 }
@@ -28,7 +44,7 @@ export interface Saved<L extends Login> {
 /** Return the changes for the current value, or null for none. */
 export type Change<L extends Login> = (saved: Saved<L>) => Partial<Saved<L>> | null;
 
-const NOBODY = { format: FORMAT, login: null, ending: null, discarded: 0, unrevoked: [] };
+const NOBODY = { format: FORMAT, login: null, inherited: [], ending: null, outboxes: [], unrevoked: [] };
 
 export class AuthRecord<L extends Login> {
   /** `written` is called after each change. */
@@ -63,7 +79,7 @@ export class AuthRecord<L extends Login> {
     const store = await this.environment.openStore(lost);
     try {
       const stored = (await store.load()).get(NAME);
-      const before: Saved<L> = stored ? JSON.parse(decodeText(stored)) : NOBODY;
+      const before: Saved<L> = { ...NOBODY, ...(stored && JSON.parse(decodeText(stored))) };
       if (before.format > FORMAT)
         throw new RoamcastError("state", "the sign-in was saved by a later release; upgrade this package");
       const changes = change(before);
@@ -71,7 +87,7 @@ export class AuthRecord<L extends Login> {
       const text = JSON.stringify({ ...before, ...changes });
       await store.commit(new Map([[NAME, encodeText(text)]]));
       this.written();
-      if (changes.login === null) await store.compact?.(); // the login may have held a token
+      if (changes.ending === null) await store.compact?.(); // the login may have held a token
       return JSON.parse(text);
     } finally {
       await store.close().catch(() => {}); // everything is durable, or the write has the better error

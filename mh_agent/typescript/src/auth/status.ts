@@ -1,6 +1,7 @@
 /** What `Auth` tells the application. */
 
 import type { Client } from "../client/client.js";
+import type { OutboxStatus } from "../client/snapshots.js";
 
 /** One sign-in of a user. The application may add any fields that JSON can hold, such as a token for its backend. */
 export interface Login {
@@ -10,16 +11,21 @@ export interface Login {
   id: string;
 }
 
+export interface UserOutbox extends OutboxStatus {
+  readonly user: string;
+}
+
 interface Common {
   /** Why the storage cannot be read, or the sign-out has not been completed yet. A failed step is tried again. */
   readonly problem: string | null;
   /**
-   * In the state `signed-out`, the number of messages that the client's `unsent` listed when it was erased. Otherwise
-   * 0.
+   * In the state `signed-out`, the number of messages that the option `discard` has erased. Otherwise 0.
    *
-   * The number stays until the next sign-in.
+   * Only the tabs that took part in the sign-out have the number, and only until a reload or the next sign-in.
    */
   readonly discarded: number;
+  /** The signed-out users whose messages are still on this device. */
+  readonly outboxes: readonly UserOutbox[];
 }
 
 export type AuthStatus<L extends Login = Login> = Common &
@@ -28,4 +34,11 @@ export type AuthStatus<L extends Login = Login> = Common &
     | { readonly state: "starting" | "signing-out" | "signed-out"; readonly login: null; readonly client: null }
   );
 
-export const UNKNOWN = { state: "starting", login: null, client: null, problem: null, discarded: 0 } as const;
+export const UNKNOWN = {
+  state: "starting",
+  login: null,
+  client: null,
+  problem: null,
+  discarded: 0,
+  outboxes: [],
+} as const;

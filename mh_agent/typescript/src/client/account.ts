@@ -3,14 +3,18 @@
  * one transaction, and a browser cannot evict one without the others.
  */
 
+import type { Agent } from "../agent/agent.js";
 import { generateKeys } from "../agent/credential.js";
-import type { Store } from "../agent/platform.js";
+import { openAgent } from "../agent/open.js";
+import { type Store, secureRandomBytes } from "../agent/platform.js";
 import { countUnsent } from "../agent/unsent.js";
 import { type Changes, damaged, type Records } from "../core/state.js";
 import { RoamcastError } from "../errors.js";
 import { decodeText, encodeText } from "../wire/bytes.js";
 import type { ErasableStore, Setup } from "./environment.js";
 import type { SignOut, SignOutIntent } from "./protocol.js";
+import type { Revocation } from "./revocation.js";
+import { asFailures, countPending, forSending } from "./unsent-records.js";
 
 /** The names of the client's records, whose values are JSON. They are a stored format. */
 const PROFILE = "client";
@@ -34,6 +38,12 @@ interface Profile {
   /** Set from the start of a sign-out to its end. */
   intent?: SignOutIntent | undefined;
   isSignedIn: boolean;
+  /** Set by a sign-out that has kept the key for the outbox, and until a later sign-in has had a session. */
+  departure?: { leave: boolean; hasLogin: boolean } | undefined;
+  /** The id of the latest login under which the host has had a session, if that login has inherited it. */
+  heir?: string | undefined;
+  /** Why the former host could not send its outbox. */
+  endReason?: string | undefined;
   /** Whether the store from which the state was adopted may still hold a copy. */
   isAdopting: boolean;
 }
@@ -65,6 +75,17 @@ export class Account {
       throw new RoamcastError("state", "the client's state is from a later release; upgrade this package");
   }
 
+  /** Whether the user has signed out, and the key is kept only to send the outbox. */
+  get isDeparting(): boolean {
+    return !!this.profile.departure && !this.profile.isSignedIn;
+  }
+
+  /** The numbers of unsent messages. The agent must not have had this account's records. */
+  get counts(): { pending: number; failed: number } {
+    const pending = countPending(this.records);
+    return { pending, failed: asFailures(this.records, "").size - pending };
+  }
+
   /** Save changes of the profile, together with records of the agent. */
   async update(changes: Partial<Profile>, state: Records = new Map()): Promise<void> {
     await this.inTurn(async () => {
@@ -91,26 +112,49 @@ export class Account {
     );
   }
 
+  /** Open the agent of an enrolled account. */
+  async openAgent(state: Store, suspended: boolean): Promise<Agent> {
+    const { relays, pingIdle, settings, randomBytes, timers, crypto } = this.setup.options;
+    const { openSocket } = this.setup.environment;
+    return openAgent(
+      this.profile.identity?.credential as string,
+      { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
+      { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await this.secretKey() },
+    );
+  }
+
   /** Record a sign-out at `time`. The agent must not have had this account's records. */
-  async signOut({ erase: isErased, reference }: SignOutIntent, time: number): Promise<void> {
-    const { signOut: before, isSignedIn } = this.profile;
+  async signOut({ erase: isErased, discard, leave, reference }: SignOutIntent, time: number): Promise<void> {
+    const { profile, records } = this;
+    const { signOut: before, isSignedIn, identity } = profile;
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
-    const serial = Math.max(time, before.serial + 1);
-    if (!isErased) return this.update({ signOut: { serial, isErased }, isSignedIn: false, intent: undefined });
+    const signOut = { serial: Math.max(time, before.serial + 1), isErased, reference };
+    if (!isErased) return this.update({ signOut, isSignedIn: false, intent: undefined });
     // A call that only repeats the last sign-out reports what that one has discarded.
-    const discarded = countUnsent(this.records) || (isSignedIn ? 0 : (before.discarded ?? 0));
-    const signOut = { serial, isErased, discarded, reference };
-    await replaceAll(this.store, new Map([[PROFILE, recordOf({ ...NEW, signOut })]]));
-    this.profile = { ...NEW, signOut };
-    this.records.clear();
-    await this.setup.environment.keystore?.delete();
+    const discarded = (discard && countUnsent(records)) || (isSignedIn ? 0 : (before.discarded ?? 0));
+    if (discard) return this.replace({ ...NEW, signOut: { ...signOut, discarded } }, new Map());
+    const ended = { ...NEW, signOut: { ...signOut, discarded, ...this.counts } };
+    if (!ended.signOut.pending) return this.replace(ended, asFailures(records, ""));
+    const departure = {
+      leave: leave || (this.isDeparting && !!profile.departure?.leave),
+      hasLogin: !!this.setup.options.checkLogin,
+    };
+    await this.replace({ ...ended, identity, departure }, forSending(records));
+  }
+
+  /** Erase the key and the state, but keep the failed messages. The agent must not have had this account's records. */
+  async endHost(revocation: Revocation | null): Promise<void> {
+    const { signOut, isSignedIn } = this.profile;
+    const failures = revocation?.discard ? new Map() : asFailures(this.records, revocation?.reason ?? "");
+    await this.replace({ ...NEW, signOut, isSignedIn, endReason: revocation?.reason }, failures);
   }
 
   /** Repeat the steps that follow an erasure's transaction, because they may have failed or been cut short. */
   async finishErasure(): Promise<void> {
-    if (this.profile.isSignedIn || this.profile.identity || !this.profile.signOut.isErased) return;
+    const { isSignedIn, identity, signOut } = this.profile;
+    if (isSignedIn || !signOut.isErased) return;
     await this.store.compact?.();
-    await this.setup.environment.keystore?.delete();
+    if (!identity) await this.setup.environment.keystore?.delete();
   }
 
   /** Return the agent's view of the store, which stays open when the agent closes. */
@@ -121,6 +165,14 @@ export class Account {
       close: async () => {},
       onLost: (stop) => this.store.onLost?.(stop),
     };
+  }
+
+  private async replace(profile: Profile, kept: Records): Promise<void> {
+    await replaceAll(this.store, new Map(kept).set(PROFILE, recordOf(profile)));
+    this.profile = profile;
+    this.records.clear();
+    for (const [name, value] of kept) this.records.set(name, value);
+    if (!profile.identity) await this.setup.environment.keystore?.delete();
   }
 
   private async commitState(changes: Changes): Promise<void> {

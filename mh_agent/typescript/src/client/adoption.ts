@@ -73,6 +73,6 @@ function stateOf(records: Records, owner: string): Records {
 }
 
 /** Return the records of format and owner that a state lacks. Throws if it has another owner or a later format. */
-function headerOf(records: Records, owner: string): Records {
+export function headerOf(records: Records, owner: string): Records {
   return new State(new Map(records), owner).takeChanges() as Records;
 }

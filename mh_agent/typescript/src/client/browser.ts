@@ -25,7 +25,12 @@ export interface BrowserClientOptions extends ClientOptions, StorageOptions {
 
 /** Return the object that signs users in and out, for all tabs. It has no effect until it is used. */
 export function createAuth<L extends Login = Login>(options: AuthOptions<L> & StorageOptions): Auth<L> {
-  return new Auth(options, environmentOf(AUTH_STORAGE), (own) => createClient({ ...options, ...own }));
+  return new Auth(
+    options,
+    environmentOf(AUTH_STORAGE),
+    (own) => createClient({ ...options, ...own }),
+    (own) => environmentOf(storageName(own)),
+  );
 }
 
 /**

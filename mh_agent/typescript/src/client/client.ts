@@ -2,13 +2,21 @@
 
 import { type Body, type DurableOptions, durationOf, keyOf, type SendOptions } from "../agent/content.js";
 import type { UnsentMessage } from "../agent/unsent.js";
-import type { Listeners, WaitOptions } from "../agent/waiting.js";
+import { abortable, type Listeners, type WaitOptions } from "../agent/waiting.js";
 import { RoamcastError } from "../errors.js";
 import type { MessageKey } from "../wire/frames.js";
 import type { BatchHandler, EventHandler } from "./handlers.js";
 import type { SendRequest, SignOutRequest } from "./protocol.js";
 import { sendObservers, sendRequest } from "./requests.js";
-import { type ClientEvent, type ClientReceipt, type ClientStatus, isSame } from "./snapshots.js";
+import { Sender } from "./sender.js";
+import {
+  type ClientEvent,
+  type ClientReceipt,
+  type ClientStatus,
+  isSame,
+  NO_OUTBOX,
+  type OutboxStatus,
+} from "./snapshots.js";
 import type { Tab } from "./tab.js";
 import { within } from "./time-limits.js";
 
@@ -16,16 +24,25 @@ const DAY = 86_400;
 const CLOSE_TIMEOUT = 5;
 
 export interface SignOutOptions {
-  /** Delete the key, the credential and the state, including unsent messages. True by default. */
+  /** Delete what was received at once, and the key once the outbox is sent. True by default. */
   erase?: boolean | undefined;
-  /** If a station is reachable, also end the host's membership. Its name can then never be used again. */
+  /** Also delete the key and the unsent messages at once, as on a shared device or for a deleted account. */
+  discard?: boolean | undefined;
+  /** If a station is reachable once the outbox is empty, also end the host's membership, and so its name. */
   leave?: boolean | undefined;
-  /** The longest wait for a running handler and for the stations; 5 s by default. */
+  /** The longest wait for a running handler and for the stations; 5 s by default. Its end erases no message. */
   timeout?: number | undefined;
   /** @internal If a sign-out is under way, wait for that instead of applying `timeout`. */
   joins?: boolean | undefined;
   /** @internal If a sign-out with this number has been completed, the call leaves any later sign-in alone. */
   reference?: number | undefined;
+}
+
+export interface SignOutResult {
+  /** The messages of `unsent` that the option `discard` has erased. */
+  discarded: number;
+  /** The messages that are still being sent. Revoking the host now would stop them. */
+  pending: number;
 }
 
 export interface RequestOptions {
@@ -48,6 +65,7 @@ export interface RequestOptions {
 export class Client {
   readonly user: string;
   private readonly tab: Tab;
+  private sender: Sender | null = null;
   private closing: Promise<void> | null = null;
 
   /** @internal */
@@ -291,31 +309,67 @@ export class Client {
   }
 
   /**
-   * End this user's client in all tabs, after an attempt to send the outbox. This also works offline.
+   * End this user's client in all tabs, and erase what it has received. This also works offline.
    *
-   * The tab that runs the agent saves the intent before it waits for anything. If that tab is killed, a tab that was
-   * running at that moment goes on sending until the timeout. A client of the same user that is created later completes
-   * the sign-out without using the key. Frozen tabs learn of the sign-out from its time, which stays in the storage.
+   * The outbox is still sent, by an agent that only sends, and the call waits for that up to `timeout`. If `pending` is
+   * not 0, await `finishSignOut` before you revoke the host. Failed messages stay for this user's next sign-in.
+   *
+   * The tab that runs the agent saves the intent before it waits for anything. If that tab is killed, the user's next
+   * client completes the erasure. Frozen tabs learn of the sign-out from its time, which stays in the storage.
    *
    * With `createClient` alone, the application has to erase its own data. `createAuth` completes both steps at any next
    * start. This call also ends the login of `createAuth`, but that login survives if the call is interrupted.
    */
-  async signOut(options?: SignOutOptions): Promise<void> {
+  async signOut(options?: SignOutOptions): Promise<SignOutResult> {
     const request = signOutRequest(options);
-    const { erase } = request;
+    const { erase, discard, timeout } = request;
+    const start = Date.now();
+    const { tab } = this;
     try {
-      await this.tab.call(request);
+      await tab.call(request);
     } catch (error) {
       const isSignedOut = error instanceof RoamcastError && error.code === "signed-out";
-      if (!isSignedOut || (erase && !this.tab.signOut?.isErased)) throw error;
+      if (!isSignedOut || (erase && !tab.signOut?.isErased) || (discard && this.left.pending + this.left.failed))
+        throw error;
     }
+    // `Auth` runs the senders of its clients.
+    if (this.left.pending && !tab.setup.options.checkLogin)
+      await this.startSender().settled(timeout - (Date.now() - start) / 1000);
+    return { discarded: this.status.discarded, pending: this.left.pending };
+  }
+
+  /**
+   * Send the outbox that a sign-out has left, also one of an earlier run. This does not sign the user in.
+   *
+   * Return true when the key is erased, and the host is to be revoked. Return false if the user has signed in again, or
+   * after `close`. `createAuth` does all this by itself.
+   */
+  async finishSignOut({
+    onStatus,
+    signal,
+  }: WaitOptions & { onStatus?: ((status: OutboxStatus) => void) | undefined } = {}): Promise<boolean> {
+    const sender = this.startSender();
+    const remove = sender.changes.add(() => onStatus?.(sender.status));
+    return abortable(sender.done, signal).finally(remove);
+  }
+
+  /** @internal The messages that the sign-out has kept. */
+  get left(): OutboxStatus {
+    const { pending = 0, failed = 0 } = this.tab.signOut ?? {};
+    return this.sender?.status ?? { ...NO_OUTBOX, pending, failed };
   }
 
   /** End the client in this tab only, and keep the state. Wait up to `timeout` for a running handler and the outbox. */
   async close({ timeout = CLOSE_TIMEOUT }: { timeout?: number | undefined } = {}): Promise<void> {
     checkSeconds("timeout", timeout);
+    this.sender?.stop();
     this.closing ??= this.tab.close(timeout);
-    return this.closing;
+    await Promise.all([this.closing, this.sender?.done]);
+  }
+
+  private startSender(): Sender {
+    this.sender ??= new Sender(this.tab.setup, this.left);
+    return this.sender;
   }
 
   private async submit<T>(method: SendRequest["method"], values: unknown[], options: SendOptions = {}): Promise<T> {
@@ -335,11 +389,13 @@ export class Client {
 
 /** @internal Check the options of a sign-out, and apply their defaults. */
 export function signOutRequest(options: SignOutOptions = {}): SignOutRequest {
-  const { erase = true, leave = false, timeout = CLOSE_TIMEOUT, joins, reference } = options;
+  const { erase = true, discard = false, leave = false, timeout = CLOSE_TIMEOUT, joins, reference } = options;
   checkSeconds("timeout", timeout);
-  if (typeof erase !== "boolean" || typeof leave !== "boolean") throw new TypeError("erase and leave must be booleans");
+  if ([erase, discard, leave].some((flag) => typeof flag !== "boolean"))
+    throw new TypeError("erase, discard and leave must be booleans");
+  if (discard && !erase) throw new RangeError("discard requires erase");
   if (leave && !erase) throw new RangeError("leave requires erase, because the host cannot be used afterwards");
-  return { type: "signOut", erase, leave, timeout, joins, reference };
+  return { type: "signOut", erase, discard, leave, timeout, joins, reference };
 }
 
 function allOf(...removers: (() => void)[]): () => void {

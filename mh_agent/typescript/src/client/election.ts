@@ -14,8 +14,8 @@ import { type Announcement, outranks, type TabMessage } from "./protocol.js";
 import type { OwningTab } from "./supervisor.js";
 
 /** An owner that ignores this many pings in a row loses the lock. Pings are counted, because clocks include sleep. */
-const PINGS_MAX = 5;
-const PING_MS = 2000;
+export const PINGS_MAX = 5;
+export const PING_MS = 2000;
 
 export interface Candidate extends OwningTab {
   readonly hasCalls: boolean;

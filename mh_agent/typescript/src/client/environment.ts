@@ -29,8 +29,15 @@ export interface Environment extends Pick<Platform, "openSocket"> {
   keepStore?(): void;
   /** Open the store that the option `adopt` names. */
   openFormerStore(group: string, name: string, signal: AbortSignal): Promise<ErasableStore>;
-  /** Run `work` under the user's lock. Rejects if the request is withdrawn or the lock is stolen. */
-  withLock(options: { signal: AbortSignal } | { steal: true }, work: () => Promise<void>): Promise<void>;
+  /**
+   * Run `work` under the user's lock. Rejects if the request is withdrawn or the lock is stolen.
+   *
+   * A platform without a channel calls `onWanted` when a request without that option has to wait for this one.
+   */
+  withLock(
+    options: { signal: AbortSignal; onWanted?: () => void } | { steal: true },
+    work: () => Promise<void>,
+  ): Promise<void>;
   /** Connect to the user's other tabs, on a platform that has tabs. */
   openChannel?(receive: (message: TabMessage) => void): Channel;
   /** Report the activity now and at each change, and changes of network. Return a function that stops that. */
@@ -47,17 +54,25 @@ export interface Setup {
   randomId(): string;
 }
 
-/** Return the lock of a platform without tabs, where a new client only has to wait for one that is closing. */
+/** Return the lock of a platform without tabs, where a new client only has to wait for one that is ending. */
 export function processLock(name: string): Environment["withLock"] {
   // The queues are global, because a bundle may contain two copies of this package.
   const key = Symbol.for("roamcast.locks");
-  const queues: Map<string, Promise<void>> = Reflect.get(globalThis, key) ?? new Map();
+  const queues: Map<string, Queue> = Reflect.get(globalThis, key) ?? new Map();
   Reflect.set(globalThis, key, queues);
-  return (_, work) => {
-    const done = (queues.get(name) ?? Promise.resolve()).then(work, work).finally(() => {
+  return (options, work) => {
+    const before = queues.get(name);
+    const onWanted = "onWanted" in options ? options.onWanted : undefined;
+    const yielding = before?.yielding ?? [];
+    if (onWanted) yielding.push(onWanted);
+    else for (const giveWay of yielding.splice(0)) giveWay();
+    const done: Promise<void> = (before ?? Promise.resolve()).then(work, work).finally(() => {
       if (queues.get(name) === done) queues.delete(name);
     });
-    queues.set(name, done);
+    queues.set(name, Object.assign(done, { yielding }));
     return done;
   };
 }
+
+/** The end of the last request, and the requests that give way to a client. */
+type Queue = Promise<void> & { yielding?: (() => void)[] };

@@ -1,6 +1,7 @@
 /** The options of `createClient` that all platforms share. */
 
 import { type AgentOptions, settingsOf } from "../agent/open.js";
+import type { AskBackend } from "./revocation.js";
 
 export interface EnrolRequest {
   /** The client's user. The backend compares it with its own session, and refuses any other. */
@@ -40,7 +41,15 @@ export interface ClientOptions
   enrol(request: EnrolRequest): Promise<string | { ok: boolean; status: number; text(): Promise<string> }>;
   adopt?: Adoption | undefined;
   /** @internal Called before each use of the key. It rejects if the user has signed out. */
-  checkLogin?: (() => Promise<unknown>) | undefined;
+  checkLogin?: (() => Promise<LoginFacts>) | undefined;
+}
+
+/** @internal What a client knows of its login, under `Auth`. */
+export interface LoginFacts {
+  id: string;
+  /** Whether it has taken over the host of an earlier login. */
+  isHeir: boolean;
+  checkRevoked: AskBackend | undefined;
 }
 
 export function checkOptions(options: ClientOptions): void {

@@ -9,7 +9,7 @@
 import type { SendOptions } from "../agent/content.js";
 import { AgentEnded, type EndReason, type ErrorCode, messageOf, RoamcastError } from "../errors.js";
 import type { MessageKey } from "../wire/frames.js";
-import type { ClientEvent, ClientReceipt, SharedStatus } from "./snapshots.js";
+import type { ClientEvent, ClientReceipt, OutboxStatus, SharedStatus } from "./snapshots.js";
 
 export interface SendRequest {
   type: "send";
@@ -24,6 +24,7 @@ export interface SendRequest {
 export interface SignOutRequest {
   type: "signOut";
   erase: boolean;
+  discard?: boolean | undefined;
   leave: boolean;
   timeout: number;
   /** Whether a sign-out that is under way keeps its own timeout. */
@@ -59,19 +60,23 @@ export interface SignOut {
   isErased: boolean;
   /** The number of unsent messages that were erased. */
   discarded?: number | undefined;
+  /** The numbers of unsent messages that were kept. */
+  pending?: number | undefined;
+  failed?: number | undefined;
   reference?: number | undefined;
 }
 
-/** A sign-out that has begun. Times are Unix milliseconds. The outbox may be sent from `since` to `until`. */
+/** A sign-out that has begun. Times are Unix milliseconds. The client's agent may run from `since` to `until`. */
 export interface SignOutIntent {
   since: number;
   until: number;
   erase: boolean;
+  discard?: boolean | undefined;
   leave: boolean;
   reference?: number | undefined;
 }
 
-/** Return the seconds for which a tab may still send the outbox. Only one that was running at `since` may do so. */
+/** Return the seconds for which a tab may still run the client's agent. Only one that was running at `since` may do so. */
 export function secondsToSend({ since, until }: Pick<SignOutIntent, "since" | "until">, tabCreatedAt: number): number {
   const now = Date.now();
   return tabCreatedAt <= since && since <= now ? Math.max(0, until - now) / 1000 : 0;
@@ -104,7 +109,11 @@ export function outranks(tab: Claim, { status, isVisible }: Announcement): boole
 }
 
 export type ToOwner =
-  { type: "hello" | "network" } | Claim | { type: "call"; term: string; call: Call } | { type: "cancel"; id: string };
+  | { type: "hello"; isSender?: boolean }
+  | { type: "network" }
+  | Claim
+  | { type: "call"; term: string; call: Call }
+  | { type: "cancel"; id: string };
 
 export type Answer = { type: "answer"; id: string; value?: unknown; error?: PackedError };
 
@@ -116,7 +125,10 @@ export type FromOwner =
   | { type: "unsent" }
   | { type: "released"; term: string };
 
-export type TabMessage = ToOwner | FromOwner;
+/** The `Sender` that holds the lock sends this at every change, and in answer to another one's `hello`. */
+type FromSender = { type: "outbox"; status: OutboxStatus };
+
+export type TabMessage = ToOwner | FromOwner | FromSender;
 
 /** Cloning an error would drop its class and its fields. */
 interface PackedError {

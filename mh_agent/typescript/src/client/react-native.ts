@@ -42,7 +42,12 @@ type NativeModules = Pick<ReactNativeClientOptions, "openDatabase" | "appState" 
 
 /** Return the object that signs users in and out. It has no effect until it is used. */
 export function createAuth<L extends Login = Login>(options: AuthOptions<L> & NativeModules): Auth<L> {
-  return new Auth(options, environmentOf(AUTH_STORAGE, options), (own) => createClient({ ...options, ...own }));
+  return new Auth(
+    options,
+    environmentOf(AUTH_STORAGE, options),
+    (own) => createClient({ ...options, ...own }),
+    (own) => environmentOf(storageName(own), options),
+  );
 }
 
 /**

@@ -17,9 +17,13 @@ export function storageName(options: ClientOptions): string {
   return `roamcast-${bytesToHex(sha256(encodeText(JSON.stringify(options.user)))).slice(0, 32)}`;
 }
 
-export function newClient(options: ClientOptions, environment: Environment, retire = () => {}) {
+export function setupOf(options: ClientOptions, environment: Environment): Setup {
   const { randomBytes, timers } = servicesOf(options);
-  const setup: Setup = { options, environment, timers, randomId: () => bytesToHex(Uint8Array.from(randomBytes(8))) };
+  return { options, environment, timers, randomId: () => bytesToHex(Uint8Array.from(randomBytes(8))) };
+}
+
+export function newClient(options: ClientOptions, environment: Environment, retire = () => {}) {
+  const setup = setupOf(options, environment);
   return { client: new Client(new Tab(setup, retire)), setup };
 }
 

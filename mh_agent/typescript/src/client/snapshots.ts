@@ -38,12 +38,25 @@ export interface ClientStatus extends SharedStatus {
   /** Whether this tab runs the agent and the handlers. */
   readonly owner: boolean;
   /**
-   * In the state `signed-out`, the number of messages that `unsent` listed when it was erased. Otherwise 0.
+   * In the state `signed-out`, the number of messages of `unsent` that the option `discard` has erased. Otherwise 0.
    *
    * A message that was pending or awaited a reply may have arrived.
    */
   readonly discarded: number;
 }
+
+/** The messages that a signed-out user has left on this device. */
+export interface OutboxStatus {
+  /** Those that are still being sent. */
+  readonly pending: number;
+  /** Those that have failed. The client's `unsent` lists them when that user signs in again. */
+  readonly failed: number;
+  /** Why nothing is being sent. The code `revoked` is final: the host has ended, and its messages have failed. */
+  readonly problem: SharedStatus["problem"];
+  readonly problemCode: SharedStatus["problemCode"];
+}
+
+export const NO_OUTBOX: OutboxStatus = { pending: 0, failed: 0, problem: null, problemCode: null };
 
 export const STARTING: ClientStatus = {
   state: "starting",

@@ -2,8 +2,6 @@
 
 import type { Agent } from "../agent/agent.js";
 import type { BacklogWatch } from "../agent/backlog-watch.js";
-import { openAgent } from "../agent/open.js";
-import { secureRandomBytes } from "../agent/platform.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
@@ -15,6 +13,7 @@ import type { Activity, ErasableStore, Setup } from "./environment.js";
 import type { Handlers } from "./handlers.js";
 import { Operations } from "./operations.js";
 import type { FromOwner, SignOut, SignOutIntent, SignOutRequest } from "./protocol.js";
+import { endOfInherited, isUntried, type Revocation } from "./revocation.js";
 import { isSame, receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
 import { withoutSpentKeys } from "./spent-keys.js";
 import { retryDelay, stillRunning, within } from "./time-limits.js";
@@ -65,6 +64,8 @@ export class Supervisor {
   private readonly overdue = new AbortController();
   private readonly deadlines: Timer[] = [];
   private finalFlush: { leave: boolean } | null = null;
+  /** Set when the host that this sign-in has inherited must be replaced. */
+  private revocation: Revocation | null = null;
 
   /** When `lost` aborts, the lock is gone, and the store stops the agent. */
   constructor(
@@ -125,13 +126,13 @@ export class Supervisor {
     if (!this.finalFlush?.leave) this.finalFlush = finalFlush;
   }
 
-  /** Save the intent, so that any later owner completes the sign-out, and stop once the outbox is sent. */
-  beginSignOut({ erase, leave, timeout, joins, reference }: Omit<SignOutRequest, "type">): void {
+  /** Save the intent, so that any later owner completes the sign-out, and stop. */
+  beginSignOut({ erase, discard, leave, timeout, joins, reference }: Omit<SignOutRequest, "type">): void {
     const now = Date.now();
-    const asked = { since: now, until: now + 1000 * timeout, erase, leave };
+    const asked = { since: now, until: now + 1000 * timeout, erase, discard, leave };
     const begun = this.intent ?? asked;
     const until = joins ? begun.until : Math.min(begun.until, asked.until);
-    const flags = { erase: erase || begun.erase, leave: leave || begun.leave };
+    const flags = { erase: erase || begun.erase, discard: discard || begun.discard, leave: leave || begun.leave };
     const intent = { since: begun.since, until, ...flags, reference: reference ?? this.intent?.reference };
     if (isSame(intent, this.intent)) return;
     this.intent = intent;
@@ -142,11 +143,12 @@ export class Supervisor {
   /** Record the sign-out, after `run` has ended. */
   async completeSignOut(): Promise<SignOut> {
     try {
-      // Another call can ask for erasure while a sign-out without it is being written.
-      for (let isErased: boolean | undefined; isErased !== this.intent?.erase; ) {
+      // Another call can ask for more erasure while a sign-out is being written.
+      const scopeOf = (intent: SignOutIntent | null) => [intent?.erase, !!intent?.discard];
+      for (let written: SignOutIntent | null = null; !isSame(scopeOf(written), scopeOf(this.intent)); ) {
         const intent = this.intent as SignOutIntent;
         this.account = await this.withStore((store) => this.signOut(store, intent, Date.now()));
-        isErased = intent.erase;
+        written = intent;
       }
     } catch (error) {
       throw asRoamcastError(error);
@@ -223,35 +225,48 @@ export class Supervisor {
     }
     this.report.changed();
     // A client that was made only to sign out neither enrols nor attaches, unless it has to send or leave first.
-    if (!identity?.credential) throwIfAborted(signal);
-    await setup.options.checkLogin?.();
+    if (!identity?.credential || account.isDeparting) throwIfAborted(signal);
+    const login = await setup.options.checkLogin?.();
     if (!signal.aborted) setup.environment.keepStore?.();
+    // The backend has been asked to revoke a host that no login has inherited. A key that an earlier login has begun
+    // to enrol may belong to that login's host.
+    const isReleased = account.isDeparting && account.profile.departure?.hasLogin && login && !login.isHeir;
+    if (isReleased || (login?.isHeir && identity && !identity.credential)) this.revocation ??= { reason: "signed out" };
+    if (this.revocation) await account.endHost(this.revocation);
+    const device = this.revocation ? null : this.tab.device;
+    this.revocation = null;
     if (!isSignedIn) await account.update({ isSignedIn: true });
     await adopt(setup, account, signal);
-    const credential = account.profile.identity?.credential ?? (await this.enrol(account));
-    const { relays, pingIdle, settings, randomBytes, timers, crypto } = setup.options;
+    const isInherited = !!account.profile.identity?.credential && (!!account.profile.departure || !!login?.isHeir);
+    if (!account.profile.identity?.credential) await this.enrol(account, device);
     const suspended = this.tab.activity === "background" || signal.aborted;
-    const { openSocket, openChannel } = setup.environment;
+    const { openChannel } = setup.environment;
     const state = openChannel ? account.agentStore() : withoutSpentKeys(account.agentStore(), () => this.tab.isSending);
-    const agent = await openAgent(
-      credential,
-      { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
-      { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await account.secretKey() },
-    );
-    await this.runAgent(agent, account, suspended);
+    const agent = await account.openAgent(state, suspended).catch((error) => {
+      if (!(isInherited && isUntried(account, login) && isUnreadable(error))) throw error;
+      this.revocation = { reason: causeOf(messageOf(error)) }; // a new sign-in is the remedy for a damaged state
+    });
+    if (!agent) return;
+    const hostEnded = isInherited ? endOfInherited(agent, account, login, setup.timers, signal) : Promise.resolve(null);
+    await this.runAgent(agent, account, suspended, hostEnded);
   }
 
-  private async enrol(account: Account): Promise<string> {
+  private async enrol(account: Account, device: string | null): Promise<void> {
     this.isEnrolling = true;
     this.report.changed();
     try {
-      return await enrol(this.tab.setup, account, this.tab.device, this.stopping.signal);
+      await enrol(this.tab.setup, account, device, this.stopping.signal);
     } finally {
       this.isEnrolling = false;
     }
   }
 
-  private async runAgent(agent: Agent, account: Account, isSuspended: boolean): Promise<void> {
+  private async runAgent(
+    agent: Agent,
+    account: Account,
+    isSuspended: boolean,
+    hostEnded: Promise<Revocation | null>,
+  ): Promise<void> {
     const { tab, report } = this;
     const [unsent, backlog] = [agent.keepUnsent(), agent.watchBacklog()];
     const operations = new Operations(agent, unsent, account, tab.setup.timers, isSuspended);
@@ -267,16 +282,23 @@ export class Supervisor {
     unsent.changes.add(() => report.post({ type: "unsent" }));
     agent.onReceipt((receipt) => report.post({ type: "receipt", receipt: receiptSnapshot(receipt) }));
     const stopped = agent.waitFor(() => false);
+    const replaced = hostEnded.catch(() => null).then(async (revocation) => revocation ?? (await stopped));
     try {
       report.opened();
-      await abortable(stopped, this.stopping.signal).catch(() => {});
+      const end = await abortable(replaced, this.stopping.signal).catch(() => false);
+      if (typeof end === "object") {
+        this.revocation = end;
+        return;
+      }
       if (!this.stopping.signal.aborted) {
         if (Date.now() - openedAt > STABLE_MS) this.failures = 0;
         throw new RoamcastError("state-write", causeOf(agent.status.problem));
       }
       // The handler's own calls are still served.
       await abortable(Promise.race([delivery.stop(), stopped]), this.overdue.signal).catch(() => {});
-      if (this.finalFlush) await operations.finish(this.finalFlush.leave, this.overdue.signal).catch(() => {});
+      // An erasure waits for no message. It discards the outbox, or leaves it to a `Sender`.
+      if (this.finalFlush && !(this.intent?.erase && agent.status.outbox))
+        await operations.finish(this.finalFlush.leave, this.overdue.signal).catch(() => {});
     } finally {
       this.running = null;
       delivery.abandon();

@@ -1,7 +1,7 @@
 /** Time limits without `AbortSignal.timeout` and `AbortSignal.any`, which React Native lacks. */
 
 import { Timer, type Timers } from "../agent/timers.js";
-import { throwIfAborted } from "../agent/waiting.js";
+import { abortable, throwIfAborted } from "../agent/waiting.js";
 
 const RETRY_DELAY_MAX = 30;
 
@@ -36,6 +36,11 @@ export async function within<T>(
     timer.clear();
     signal?.removeEventListener("abort", abort);
   }
+}
+
+/** Wait for `seconds`. Rejects when the signal aborts. */
+export function pause(timers: Timers, seconds: number, signal: AbortSignal): Promise<unknown> {
+  return within(timers, seconds, (over) => abortable(new Promise(() => {}), over), signal);
 }
 
 /** Return the seconds to wait after this many failures in a row. */

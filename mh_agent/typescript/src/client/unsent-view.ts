@@ -19,15 +19,19 @@ import { Rereader } from "./rereader.js";
 import { savedViewsCaughtUp } from "./saved-view.js";
 import type { ClientEvent, ClientReceipt } from "./snapshots.js";
 
-const NONE: readonly UnsentMessage[] = [];
+/** The unsent messages. Until `isKnown`, the agent has not answered, and the list may lack any of them. */
+export type UnsentList = readonly UnsentMessage[] & { readonly isKnown: boolean };
+
+const NONE = listOf([], false);
 
 export class UnsentView {
-  private listed = NONE;
+  private listed: readonly UnsentMessage[] = NONE;
   /** The messages that the client no longer lists, and whose replies may not have been read yet. */
-  private leaving = NONE;
+  private leaving: readonly UnsentMessage[] = NONE;
   /** This tab's requests since the start of the latest read, which may lack them. */
-  private recent = NONE;
+  private recent: readonly UnsentMessage[] = NONE;
   private shown = NONE;
+  private isKnown = false;
   private changed: (() => void) | null = null;
   /** The requests whose replies have been saved, as `recipient/key`, until a read shows that they have left. */
   private readonly answered = new Set<string>();
@@ -79,6 +83,7 @@ export class UnsentView {
     // After a failure, the status says why the client cannot answer, and the next agent causes another read.
     const listed = await this.client.unsent().catch(() => null);
     if (listed) {
+      this.isKnown = true;
       this.follow([...listed, ...without(this.recent, listed)]);
       this.gaps -= gaps;
       for (const request of answered) this.answered.delete(request);
@@ -102,9 +107,14 @@ export class UnsentView {
 
   private show(leaving: readonly UnsentMessage[]): void {
     this.leaving = leaving;
-    this.shown = leaving.length ? inOrderOfSending([...leaving, ...this.listed], this.shown) : this.listed;
+    const all = [...leaving, ...this.listed];
+    this.shown = listOf(leaving.length ? inOrderOfSending(all, this.shown) : all, this.isKnown);
     this.changed?.();
   }
+}
+
+function listOf(messages: UnsentMessage[], isKnown: boolean): UnsentList {
+  return Object.defineProperty(messages, "isKnown", { value: isKnown }) as unknown as UnsentList;
 }
 
 /** Return the requests that a send has added. One with an idempotency key may repeat a request that has left the list. */
