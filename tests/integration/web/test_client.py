@@ -356,7 +356,8 @@ def test_a_signed_out_outbox_outlasts_a_kill_and_leaves_beside_the_next_user(dev
         assert other.run("[auth.status.outboxes[0].pending, localStorage.revoked]") == [1, None]
     bob.gets(ada, "last words")
     other.expect("auth.status.outboxes.length === 0 && localStorage.revoked?.split(' ')[0]", "ada-1")
-    assert not [trace for trace in ("private mail", "last words", ada) if trace in tab.run("stored()")]
+    stored = tab.run("stored()")
+    assert "private mail" not in stored and "last words" not in stored and stored.count("secretKey") == 1
     assert "private mail" not in tab.run("texts")
 
 
