@@ -61,8 +61,7 @@ test("a sign-in after a sign-out keeps the host while its outbox is not empty", 
   const enrol = t.mock.fn(OPTIONS.enrol);
   const first = origin.open({ enrol });
   await queueOnSilentLink(origin, first);
-  const [result] = await Promise.all([first.signOut(), origin.pass(6)]);
-  assert.deepEqual(result, { discarded: 0, pending: 2 });
+  await Promise.all([first.signOut(), origin.pass(6)]);
   const finished = first.finishSignOut();
   origin.station.isSilent = false;
   const second = origin.open({ enrol });

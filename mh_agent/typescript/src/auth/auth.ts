@@ -14,7 +14,7 @@
 import { servicesOf } from "../agent/platform.js";
 import { Timer } from "../agent/timers.js";
 import { Listeners } from "../agent/waiting.js";
-import { type Client, type SignOutOptions, type SignOutResult, signOutRequest } from "../client/client.js";
+import { type Client, type SignOutOptions, signOutRequest } from "../client/client.js";
 import type { Activity, Channel, Environment } from "../client/environment.js";
 import type { ClientOptions, EnrolRequest, LoginFacts } from "../client/options.js";
 import { secondsToSend } from "../client/protocol.js";
@@ -59,6 +59,13 @@ export interface AuthOptions<L extends Login = Login> extends Omit<ClientOptions
    * messages of a signed-out user stay pending, with the problem `key-refused`.
    */
   checkRevoked?: ((id: string, context: { signal: AbortSignal }) => Promise<Revocation | null>) | undefined;
+}
+
+export interface SignOutResult {
+  /** The messages of `unsent` that the option `discard` has erased. */
+  discarded: number;
+  /** The messages that are still being sent. */
+  pending: number;
 }
 
 /**

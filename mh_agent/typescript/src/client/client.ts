@@ -38,13 +38,6 @@ export interface SignOutOptions {
   reference?: number | undefined;
 }
 
-export interface SignOutResult {
-  /** The messages of `unsent` that the option `discard` has erased. */
-  discarded: number;
-  /** The messages that are still being sent. Revoking the host now would stop them. */
-  pending: number;
-}
-
 export interface RequestOptions {
   /**
    * List the message in `unsent` even when it is stored, until the handlers have saved the recipient's reply.
@@ -311,8 +304,8 @@ export class Client {
   /**
    * End this user's client in all tabs, and erase what it has received. This also works offline.
    *
-   * The outbox is still sent, by an agent that only sends, and the call waits for that up to `timeout`. If `pending` is
-   * not 0, await `finishSignOut` before you revoke the host. Failed messages stay for this user's next sign-in.
+   * The outbox is still sent, by an agent that only sends, and the call waits for that up to `timeout`. Await
+   * `finishSignOut` before you revoke the host. Failed messages stay for this user's next sign-in.
    *
    * The tab that runs the agent saves the intent before it waits for anything. If that tab is killed, the user's next
    * client completes the erasure. Frozen tabs learn of the sign-out from its time, which stays in the storage.
@@ -320,7 +313,7 @@ export class Client {
    * With `createClient` alone, the application has to erase its own data. `createAuth` completes both steps at any next
    * start. This call also ends the login of `createAuth`, but that login survives if the call is interrupted.
    */
-  async signOut(options?: SignOutOptions): Promise<SignOutResult> {
+  async signOut(options?: SignOutOptions): Promise<void> {
     const request = signOutRequest(options);
     const { erase, discard, timeout } = request;
     const start = Date.now();
@@ -335,7 +328,6 @@ export class Client {
     // `Auth` runs the senders of its clients.
     if (this.left.pending && !tab.setup.options.checkLogin)
       await this.startSender().settled(timeout - (Date.now() - start) / 1000);
-    return { discarded: this.status.discarded, pending: this.left.pending };
   }
 
   /**
