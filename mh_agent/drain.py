@@ -39,7 +39,7 @@ class Drain(Generator[Event, None, None]):
             return self._events.send(value)
         except StopIteration as end:
             self.complete |= bool(end.value)
-            self.problem = self._progress and self._progress.problem
+            self.problem = self._progress.problem if self._progress else None
             raise StopIteration from None
 
     def throw(self, *error: Any) -> Event:
@@ -77,7 +77,7 @@ class AsyncDrain(AsyncIterator[Event]):
         if not isinstance(result, bool):
             return result
         self.complete = result
-        self.problem = self._progress and self._progress.problem
+        self.problem = self._progress.problem if self._progress else None
         self._ended = True
         raise StopAsyncIteration
 
