@@ -119,7 +119,8 @@ def test_receipts_report_refusals_even_behind_a_full_window(open_agent):
     receipt = ada.subscribe(Presence.topic("bob"))
     assert receipt.wait(TIMEOUT_S) == "refused" and "settings/presence is off" in receipt.reason
     assert 0 < bob.status["in_hand"] * 200_000 <= 2 << 20
-    assert [bob.receive(TIMEOUT_S).body for _ in bodies] == bodies
+    with bob.reader():
+        assert [bob.receive(TIMEOUT_S).body for _ in bodies] == bodies
 
 
 def test_an_oversize_message_is_refused_alone(bench, open_agent):

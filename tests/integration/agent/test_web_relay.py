@@ -51,6 +51,7 @@ def stack() -> Iterator[ExitStack]:
 def bodies(agent: Agent, count: int) -> list[bytes]:
     events = [agent.receive(TIMEOUT_S) for _ in range(count)]
     assert all(isinstance(event, Message) for event in events), events
+    agent.ack(events)
     return [event.body for event in events]
 
 

@@ -32,5 +32,6 @@ with closing(LocalGroup(2)) as group:
     wait_for(lambda: not s1.status()["failover"]["one_copy"], "s2 to catch up")
     s1.kill()
     bob = group.agent("bob", "s2")
-    assert [bob.receive(60).body for _ in bodies] == bodies
+    with bob.reader():
+        assert [bob.receive(60).body for _ in bodies] == bodies
 print("fine")

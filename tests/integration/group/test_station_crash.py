@@ -59,7 +59,8 @@ def test_killed_between_a_confirmation_and_its_commit(tmp_path: Path) -> None:
         victim.start()
         ada.network_changed()
         assert receipts[-1].wait(PROMPT_S) == "stored" and victim.running
-        assert [bob.receive(PROMPT_S).body for _ in receipts] == [b"%d" % number for number in range(len(receipts))]
+        with bob.reader():
+            assert [bob.receive(PROMPT_S).body for _ in receipts] == [b"%d" % n for n in range(len(receipts))]
 
 
 def stored_without_position(station: LocalStation) -> list[int]:

@@ -41,4 +41,5 @@ def test_a_failed_write_loses_no_saved_message(group: LocalGroup, tmp_path: Path
     assert saved
     assert "free some space and open it again" in output
     jvm.run([*program, "recover"])
-    assert [archive.receive(timeout=60).text.strip() for _ in range(len(saved) + 1)] == [*saved, "end"]
+    with archive.reader():
+        assert [archive.receive(timeout=60).text.strip() for _ in range(len(saved) + 1)] == [*saved, "end"]

@@ -130,7 +130,7 @@ def test_expired_messages_behind_an_unfinished_one_do_not_close_the_window(group
     stored(sender.send("b11", "request"))
     assert worker.receive(TIMEOUT_S).text == "request"
     stored(*sender.send_many("b11", 600 * ["stale"], ttl=1e-6), sender.send("b11", "end"))
-    assert texts(worker) == []
+    assert worker.receive(TIMEOUT_S).text == "end"
     worker.close()
     assert texts(group.agent("b11")) == ["request"]
 

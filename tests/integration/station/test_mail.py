@@ -116,7 +116,7 @@ def test_only_unacknowledged_mail_comes_again(make_group: MakeGroup) -> None:
         taken = [station.receive(20) for _ in expected]
         assert [message.body for message in taken] == expected and station.receive(0) is None
         taken[done].ack()
-    assert group.running["s1"].status()["mail"]["unread_bytes"] == 0
+    assert group.running["s1"].status()["mail"]["inbox"]["bytes"] == 0
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:

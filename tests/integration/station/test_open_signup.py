@@ -17,7 +17,7 @@ def group():
         group.admin.topics.add("news")
         group.sync()
         group.admin.groups.add("backend", "office")
-        with group.agent("ada", "s2") as ada:
+        with group.agent("ada", "s2") as ada, ada.reader():
             ada.subscribe("news")
             assert ada.receive(TIMEOUT_S).topic == "news"
         group.sync()

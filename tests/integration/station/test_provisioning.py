@@ -41,6 +41,8 @@ def subscribe(agent: Agent, topic: str) -> str:
 def next_change(agent: Agent) -> Subscription:
     while not isinstance(event := agent.receive(TIMEOUT_S), Subscription):
         assert event is not None
+        event.ack()
+    event.ack()
     return event
 
 
@@ -66,10 +68,10 @@ def test_a_new_key_shuts_the_lost_device_out_and_keeps_the_rest(
     until(lambda: len(keys_at(last)) == len(last.topics.list()) == 2, "the hosts and topics have arrived")
     until(lambda: last.config.list() == first.config.list(), "the configuration has arrived")
     old_key = keys_at(first)["bob"]
-    with Agent(tmp_path / "ann.toml") as ann, Agent(tmp_path / "bob.toml", acknowledge="manual") as lost:
+    with Agent(tmp_path / "ann.toml") as ann, Agent(tmp_path / "bob.toml") as lost:
         assert [subscribe(lost, topic) for topic in ("orders", "chat")] == ["subscribed"] * 2
         lost.unsubscribe("chat")
-        next_change(lost).ack()
+        next_change(lost)
         ann.send("bob", b"unread")
         assert bodies_until(lost, b"unread") == [b"unread"]
 

@@ -72,7 +72,8 @@ def store_for_bob(group: LocalGroup) -> None:
 def assert_bob_receives_all(group: LocalGroup) -> None:
     group.agent("ada").send("bob", b"end")
     bob = group.agent("bob")
-    assert list(iter(lambda: bob.receive(60).body, b"end")) == BODIES
+    with bob.reader():
+        assert list(iter(lambda: bob.receive(60).body, b"end")) == BODIES
 
 
 def test_a_select_and_a_crash_lose_nothing() -> None:
