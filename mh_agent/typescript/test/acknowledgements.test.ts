@@ -12,7 +12,7 @@ import { Time } from "./time.js";
 const PING = 4;
 const shown = (events: AgentEvent[]) =>
   events.map((one) => `${(one as Message).text}${one.redelivered ? " again" : ""}`);
-const pong = (end: number) => [11, end, 0, [], 0, 0, EMPTY, 0, [], end];
+const pong = (end: number) => [11, 0, 0, [], 0, 0, EMPTY, 0, [], end];
 const formatOf = (store: MemoryStore) => decode(store.records.get("format") ?? EMPTY);
 
 /** Return a MSG with `count` messages behind position `at`. */
@@ -153,10 +153,13 @@ for (const [limit, count, body] of [
   });
 }
 
-for (const [window, frames, isFull] of [
-  ["is full of entries", [many(0, 512)], true],
-  ["is full of bytes", [0, 1, 2, 3].map((at) => many(at, 1, new Uint8Array(200_000))), true],
-  ["has room", [many(0, 511)], false],
+const LARGE = [0, 1, 2, 3].map((at) => many(at, 1, new Uint8Array(200_000)));
+
+for (const [window, frames, end, isFull] of [
+  ["is full of entries", [many(0, 512)], 512, true],
+  ["has room for an entry", [many(0, 511)], 511, false],
+  ["is too small for the next message", LARGE, 5, true],
+  ["is nearly full, while nothing else is waiting", LARGE, 4, false],
 ] as const) {
   test(`after 30 s without ack, listeners and the log say whether the window ${window}`, async (t) => {
     const logged = warnings(t);
@@ -165,12 +168,12 @@ for (const [window, frames, isFull] of [
     const { agent, socket } = await attached(t, { onStatus: ({ problem }) => problems.push(problem) });
     await socket.say(...frames);
     const events = await agent.receiveMany(999);
-    await idle(time, socket, 29.9, events.length);
+    await idle(time, socket, 29.9, end);
     assert.deepEqual([problems.filter(Boolean), logged], [[], []]);
-    await idle(time, socket, 0.2, events.length);
+    await idle(time, socket, 0.2, end);
     const problem = `delivery has stopped, and waits for ${events.length} acknowledgements; call ack() on each event when it is done`;
     assert.equal(problems.at(-1), isFull ? problem : null);
-    await idle(time, socket, 60, events.length);
+    await idle(time, socket, 60, end);
     assert.deepEqual(logged, isFull ? [`roamcast: ada: ${problem}; the oldest is the message bob/7/1`] : []);
     await agent.ack(events);
     assert.equal(problems.at(-1), null);

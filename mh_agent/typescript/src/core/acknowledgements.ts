@@ -30,6 +30,7 @@ export class Acknowledgements {
   /** The events that come before any new one, in order: those of an earlier run, and those that were given back. */
   private returned: Taken[];
   private progressAt = 0;
+  private checkedAt = 0;
   private readonly inbox: Inbox;
 
   constructor(private readonly core: Core) {
@@ -56,26 +57,25 @@ export class Acknowledgements {
     return (this.oldest?.number ?? NEVER) > number;
   }
 
-  /** The time at which `isBlocked` may become true by itself. */
+  /** The time at which a session must call `runTimers`, and at which `isBlocked` may become true by itself. */
   get nextDeadline(): number {
-    const at = this.progressAt + BLOCKED_AFTER;
-    return at > this.core.context.now && this.core.session && this.oldest ? at : NEVER;
+    return this.oldest ? Math.max(this.progressAt, this.checkedAt) + BLOCKED_AFTER : NEVER;
+  }
+
+  runTimers(): void {
+    const { session, context } = this.core;
+    if (!session || context.now < this.nextDeadline) return;
+    this.checkedAt = context.now;
+    const { entries, bytes } = this.inWindow();
+    if (entries && session.isWindowTight(bytes) && !this.isBlocked) session.probe();
   }
 
   /** Whether unacknowledged events have long stopped the delivery. */
   get isBlocked(): boolean {
     const { session, context } = this.core;
     if (!session || context.now < this.progressAt + BLOCKED_AFTER || this.returned.length) return false;
-    if (this.parking.isFull) return true;
-    let [entries, bytes] = [0, 0];
-    for (const delivery of this.unparked.values()) {
-      // The window of a new session does not count the entries of an earlier one, except for a wildcard's pages.
-      if (delivery.type !== "item" || (delivery.entry.epoch !== session.welcome.epoch && !delivery.entry.transfer))
-        continue;
-      entries++;
-      bytes += countedSize(delivery.item);
-    }
-    return entries > 0 && session.isWindowFull(entries, bytes);
+    const { entries, bytes } = this.inWindow();
+    return this.parking.isFull || (entries > 0 && session.isWindowFull(entries, bytes));
   }
 
   /** Return up to `limit` events. Each stays unfinished until `acknowledge`, unless it is live. */
@@ -141,6 +141,17 @@ export class Acknowledgements {
       this.unparked.set(this.newest, taken.delivery);
     }
     return taken;
+  }
+
+  /** The window of a new session does not count the entries of an earlier one, except for a wildcard's pages. */
+  private inWindow(): { entries: number; bytes: number } {
+    const total = { entries: 0, bytes: 0 };
+    for (const one of this.unparked.values()) {
+      if (one.type !== "item" || (one.entry.epoch !== this.inbox.cursor.epoch && !one.entry.transfer)) continue;
+      total.entries++;
+      total.bytes += countedSize(one.item);
+    }
+    return total;
   }
 
   private isUnfinished({ number }: Durable): boolean {

@@ -111,6 +111,7 @@ export class Core {
       this.attachment.runTimers();
     }
     this.fastReconnect.runTimers(this.session);
+    this.acknowledgements.runTimers();
   }
 
   flush(): { changes: Changes; effects: Effect[] } {

@@ -67,10 +67,16 @@ export class Session {
     return isWaiting ? `the station accepts no messages: ${liveness.waiting?.reason}` : null;
   }
 
-  /** Whether so much unacknowledged content may leave no room for the next message. */
+  /** Whether the next message may not fit beside these bytes. The factor allows for what else a station counts. */
+  isWindowTight(bytes: number): boolean {
+    return 2 * (bytes + this.welcome.messageBytesMax) > (this.options?.windowBytes ?? NEVER);
+  }
+
+  /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
   isWindowFull(entries: number, bytes: number): boolean {
-    const { windowEntries, messageBytesMax } = this.welcome;
-    return entries >= windowEntries || bytes + messageBytesMax > (this.options?.windowBytes ?? NEVER);
+    const { cursor, pages } = this.host.inbox;
+    const hasMore = pages.isAwaited || (this.pongs.end ?? -NEVER) > cursor.received;
+    return entries >= this.welcome.windowEntries || (hasMore && this.isWindowTight(bytes));
   }
 
   get nextDeadline(): number {
