@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from tests.conformance.agents import in_node
+from tests.conformance.scripted import test_acknowledgements as acks
 from tests.conformance.scripted import test_inbox as inbox
 from tests.conformance.scripted import test_outcomes as outcomes
 from tests.conformance.scripted import test_sessions as sessions
@@ -28,6 +29,9 @@ IN_THE_SUITE = {
     "no-presence-order": (inbox.test_outdated_presence_is_skipped_also_after_a_crash, "an earlier epoch"),
     "notices-unsaved": (inbox.test_notices_survive_a_crash_until_they_are_acknowledged, "notices survive"),
     "no-gap": (inbox.test_notices_survive_a_crash_until_they_are_acknowledged, "notices survive"),
+    "no-parking": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "unfinished events come first"),
+    "stays-parked": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "leaves the state"),
+    "skipped-fill-window": (acks.test_expired_messages_behind_an_unfinished_event_leave_the_window, "'cursor': 99"),
     "no-skipped": (token.test_the_token_follows_the_stream, "includes `skipped`"),
     "no-past": (token.test_the_token_follows_the_stream, "`past` includes"),
     "acked-unreported": (token.test_the_token_follows_the_stream, "report `acked`"),

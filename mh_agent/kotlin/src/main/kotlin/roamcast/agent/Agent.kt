@@ -235,13 +235,16 @@ public class Agent internal constructor(private val driver: Driver) {
     /**
      * Returns the events as a flow that acknowledges nothing, so that operators such as `buffer` are safe.
      *
-     * Call [Event.ack] on what you have handled. When the collection ends, the other events go to the next reader.
-     * An acknowledgement also covers the earlier events that `filter`, `conflate` or `first` has dropped.
-     * Unacknowledged events stay in memory.
+     * Call [Event.ack] on each event when it is done, also on one that an operator such as `filter` drops. An emitted
+     * event without an acknowledgement comes again only in the next run, because a job may still be working on it. For
+     * a reader that is cancelled and started again, use [receive].
      *
      * [close] does not wait for a collector, whose `ack` then throws [AgentClosedException], so cancel it first.
      */
     public fun events(): Flow<Event> = receiver.events()
+
+    /** Acknowledges exactly these [events] of this agent with one write, and returns once that is durable. */
+    public suspend fun ack(events: Iterable<Event>): Unit = receiver.acknowledge(events)
 
     /**
      * Attaches, handles the waiting events as [receive] does, and sends the queued messages. This suits a push.
@@ -250,7 +253,7 @@ public class Agent internal constructor(private val driver: Driver) {
      * Afterwards the agent is suspended, unless the application has resumed it or another drain is running.
      *
      * @param timeout The time after which no further event is handled. It does not cancel a running handler.
-     * @return Whether everything was sent, handled and acknowledged.
+     * @return Whether everything was sent, handled and acknowledged. If time runs out, the log says what was awaited.
      */
     public suspend fun drain(timeout: Duration = 30.seconds, handler: suspend (Event) -> Unit): Boolean =
         receiver.drain(microsOf("timeout", timeout), handler)

@@ -35,6 +35,7 @@ internal class Closing(private val driver: Driver, private val receiver: Receive
             } catch (_: RoamcastException) {
                 // The driver has already stopped, and its status reports any failure.
             } finally {
+                driver.post { if (!receiver.isHandling) driver.reminders.closed() }
                 driver.stop()
             }
         }

@@ -35,6 +35,7 @@ internal class Driver(
     private val queue = TaskQueue()
     val receipts = Receipts(core.context.name).apply { noteOutbox(core.host.outbox.size) }
     val effects = Effects(this, network(Executor(::post)))
+    val reminders = Reminders(core)
     val status = MutableStateFlow(statusOf(this))
 
     /** Completes once the sockets and the store are released, and every waiting call has been resumed. */
@@ -135,6 +136,7 @@ internal class Driver(
         if (output.changes.isNotEmpty()) write(output.changes)
         if (readClock()) nextPoll = now
         effects.performOnLinks(output.effects)
+        reminders.update()
         status.value = statusOf(this) // before the receipts, whose readers may look at it
         effects.updateReceipts(output.effects)
         receipts.isFinal = core.end != null

@@ -18,8 +18,12 @@ public sealed class Event {
     /** Whether the application may have been given this event before, without acknowledging it. */
     public val redelivered: Boolean get() = ackHandle.isRedelivered
 
-    /** Acknowledges this event and all earlier ones, and returns once that is durable. Repeating it is harmless. */
-    public suspend fun ack(): Unit = ackHandle.acknowledge()
+    /**
+     * Acknowledges only this event, and returns once that is durable.
+     *
+     * Any thread may call it, in any order. It does nothing for a live or an already acknowledged event.
+     */
+    public suspend fun ack(): Unit = ackHandle.receiver.acknowledge(listOf(this))
 }
 
 /** A [Message] or a [Live] message. */
@@ -161,8 +165,8 @@ public class StateLost internal constructor(override val ackHandle: AckHandle) :
 /** Returns the topic that reports the presence of [host], or with `"*"` that of all hosts. */
 public fun presenceTopic(host: String): String = "\$presence/$host"
 
-/** What an event needs from its delivery: its flag `redelivered`, and the call that acknowledges it. */
-internal class AckHandle(val isRedelivered: Boolean, val acknowledge: suspend () -> Unit)
+/** What an event needs from its delivery: its flag `redelivered`, and the means to acknowledge it. */
+internal class AckHandle(val isRedelivered: Boolean, val receiver: Receiver, val delivery: Delivery)
 
 internal fun eventOf(delivery: Delivery, ackHandle: AckHandle): Event = when (delivery) {
     is Delivery.OfItem -> eventOfItem(delivery, ackHandle)

@@ -11,7 +11,8 @@ import kotlin.time.Duration.Companion.microseconds
  * @property state The state of the link.
  * @property station The id of the station that the agent is attached or attaching to, or null.
  * @property stations The ids of all known stations.
- * @property problem Why the last attempt failed or the session is stalled. It is meant for people, not for parsing.
+ * @property problem Why the last attempt failed, the session is stalled or the delivery has stopped. It is meant for
+ * people, not for parsing.
  * @property keyRefused Whether a station has refused this host's key since the last session. The key is revoked or
  * replaced, or is too new for that station. A refusal in the handshake is not authenticated, so erase nothing for it.
  * @property ended Why the membership has ended, or null.
@@ -19,7 +20,8 @@ import kotlin.time.Duration.Companion.microseconds
  * @property waiting Set while a station asks the agent to wait.
  * @property outbox The messages that no station has stored yet.
  * @property inHand The events that have arrived and are not read.
- * @property unacknowledged The events that have arrived and are not acknowledged.
+ * @property unacknowledged The events that have arrived and are not acknowledged, without the [parked] ones.
+ * @property parked The unacknowledged events that the state holds, because later ones are acknowledged.
  * @property live The counters of live messages.
  * @property roundTrip The measured delay to the station and back, or null without a session.
  * @property pingIdle The current time between pings on an idle connection.
@@ -44,6 +46,7 @@ public data class Status internal constructor(
     val pingIdle: Duration,
     val epoch: Long,
     val incarnation: String,
+    val parked: Int,
 )
 
 /** A station's request to wait: its [reason], the [station] that it waits for, and [since] when, if it says so. */
@@ -84,19 +87,20 @@ internal fun statusOf(driver: Driver): Status = with(driver.core) {
         state = linkStateOf(attachment.phase),
         station = if (context.connection == 0) null else roaming.nameOf(attachment.station),
         stations = roaming.stations.map { it.id },
-        problem = attachment.problem ?: badFrame ?: session?.problem,
+        problem = attachment.problem ?: badFrame ?: session?.problem ?: blockedProblem,
         keyRefused = attachment.isKeyRefused || end?.reason == EndReason.REVOKED,
         ended = end?.reason,
         failure = null,
         waiting = wait?.let { Waiting(it.reason, roaming.nameOf(it.station), instantOf(it.since)) },
         outbox = host.outbox.size,
-        inHand = host.inbox.buffer.size,
+        inHand = host.inbox.buffer.size + acknowledgements.waiting,
         unacknowledged = host.inbox.unacknowledged,
         live = LiveCounts(driver.effects.liveSent, driver.effects.liveDropped, incoming.given, incoming.expired),
         roundTrip = session?.let { liveness.delay.roundTrip?.microseconds },
         pingIdle = liveness.pings.idle.interval.microseconds,
         epoch = attachment.epoch,
         incarnation = host.identity.incarnation32.toString(16).padStart(8, '0'),
+        parked = acknowledgements.parking.events.size,
     )
 }
 

@@ -49,7 +49,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     data class Submitted(val queued: List<Numbered>, val isRepeat: Boolean)
 
-    data class Taken(val delivery: Delivery, val isRedelivered: Boolean)
+    data class Next(val delivery: Delivery, val isRedelivered: Boolean)
 
     /** An end after which no run of this incarnation with the same key can attach. */
     private class Exclusion(val reason: EndReason, val text: String, val key: String) {
@@ -58,6 +58,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     val host = Host(context)
     val attachment = Attachment(host, enrolment.stations, enrolment.last)
+    val acknowledgements = Acknowledgements(this)
     var session: Session? = null
         private set
     var end: End? = null
@@ -105,13 +106,15 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
             val reconnectAt = fastReconnect.nextDeadline
             val session = session ?: return minOf(attachment.nextDeadline, host.outbox.nextExpiry, reconnectAt)
             val stalledAt = host.liveness.stalledAt
-            return minOf(session.nextDeadline, if (stalledAt > context.now) stalledAt else NEVER, reconnectAt)
+            val statusAt = minOf(if (stalledAt > context.now) stalledAt else NEVER, acknowledgements.nextDeadline)
+            return minOf(session.nextDeadline, statusAt, reconnectAt)
         }
 
     fun runTimers() {
         host.expireUnsent()
         runLinkTimers()
         fastReconnect.runTimers(session)
+        acknowledgements.runTimers()
     }
 
     private fun runLinkTimers() {
@@ -212,7 +215,8 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         return Outcome(message, ReceiptState.SENT)
     }
 
-    fun take(): Taken? = host.inbox.take()?.let { Taken(it, redelivery.check(it)) }
+    /** Returns the stream's next event. An agent takes its events through [acknowledgements]. */
+    fun take(): Next? = host.inbox.take()?.let { Next(it, redelivery.check(it)) }
 
     /** Asks a station for the host's subscriptions, and returns the query's number. */
     fun listSubscriptions(): Long {

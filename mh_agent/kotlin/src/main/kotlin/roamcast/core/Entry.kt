@@ -12,6 +12,9 @@ internal class Entry(val slot: Int, val n: Long, var size: Int, val isRetained: 
     var delivery = 0L
     var isAcked = false
 
+    /** Whether it is passed over without being delivered. */
+    var isSkipped = false
+
     /** Whether it can never be replayed under its id, so that a late acknowledgement is not needed. */
     var isUnrepeatable = isRetained
 

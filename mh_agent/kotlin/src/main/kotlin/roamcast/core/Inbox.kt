@@ -63,6 +63,9 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
     val hasOlderEntries: Boolean
         get() = delivered.any { it.epoch != cursor.epoch } || buffer.any { it.entry.epoch != cursor.epoch }
 
+    /** Whether skipped entries take up room in the window. */
+    val holdsSkipped: Boolean get() = delivered.any { it.isSkipped } || cursor.ahead.any { it.isSkipped }
+
     // ---- sessions ----
 
     fun open(welcome: Welcome) {
@@ -156,6 +159,7 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
             if (token.isGranted && item.kind.isMessage) entry.fingerprint = fingerprintOf(item)
             if (item.kind == Kind.SUB) entry.number = item.number
             entry.isAcked = needsNoDelivery(buffered)
+            entry.isSkipped = entry.isAcked
             if (!entry.isAcked) buffer += buffered
         }
         entry.position = position
@@ -219,6 +223,7 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
         entry.presence = presence.admit(item, entry.isRetained)
         if (entry.presence != null) return true
         entry.isAcked = true
+        entry.isSkipped = true
         entry.transfer?.let { pages.release(it, entry.size) }
         advance()
         return false
@@ -226,6 +231,7 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
 
     private fun skipExpired(entry: Entry, item: Item) {
         entry.delivery = deliveries
+        entry.isSkipped = true
         entry.fingerprint = null
         if (item.isPlaceholder && !entry.isRetained) entry.size = ACK_BYTES // the window counts the omitted body
         delivered += entry

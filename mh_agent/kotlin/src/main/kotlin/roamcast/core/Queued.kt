@@ -48,7 +48,7 @@ internal val QUEUED_FORMAT = RecordFormat<Queued>(
     },
 )
 
-private val PROPERTIES_FORMAT = RecordFormat<Properties>(
+internal val PROPERTIES_FORMAT = RecordFormat<Properties>(
     write = { (headers, inReplyTo) ->
         mapOf("headers" to headers, "inReplyTo" to inReplyTo?.run { listOf(sender, incarnation32, number) })
     },

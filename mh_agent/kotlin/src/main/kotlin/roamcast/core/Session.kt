@@ -81,6 +81,15 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
             else -> liveness.waiting?.let { "the station accepts no messages: ${it.reason}" }
         }
 
+    /** Whether the next message may not fit beside these bytes. The factor allows for what else a station counts. */
+    fun isWindowTight(bytes: Long): Boolean = 2 * (bytes + welcome.messageBytesMax) > (options?.windowBytes ?: NEVER)
+
+    /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
+    fun isWindowFull(entries: Int, bytes: Long): Boolean {
+        val hasMore = inbox.pages.isAwaited || (pongs.end ?: Long.MIN_VALUE) > inbox.cursor.received
+        return entries >= welcome.windowEntries || (hasMore && isWindowTight(bytes))
+    }
+
     val nextDeadline: Long get() = minOf(liveness.overAt, liveness.nextPing, ackAt)
 
     // ---- receiving ----

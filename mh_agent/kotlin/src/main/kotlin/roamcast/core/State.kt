@@ -6,7 +6,7 @@ import roamcast.wire.DecodeError
 import roamcast.wire.Elements
 
 /** Increase this when a record changes its meaning, or when an older release must not ignore a new one. */
-private const val FORMAT = 1
+private const val FORMAT = 2
 
 internal typealias Records = Map<String, ByteArray>
 
@@ -29,8 +29,11 @@ internal class State(stored: Records, owner: String) {
     private var rows = LinkedHashMap<String, Any?>()
     private var isDue = false
 
+    /** Format 2 adds only parked events. A state without any keeps format 1, so that an older release can open it. */
+    var hasParked = false
+
     init {
-        cell("format", save = { FORMAT }) {
+        cell("format", save = { if (hasParked) FORMAT else 1 }) {
             val format = long(least = 1)
             if (format > FORMAT) {
                 throw StateException("the state has format $format, from a later release; upgrade this library")

@@ -105,7 +105,6 @@ class ReceivingTest {
         val events = agent.events().buffer().flowOn(Dispatchers.Default).take(3).toList()
         events[1].ack()
         events[0].ack()
-        assertEquals("3", agent.events().first().bodyText)
         agent.close()
         assertFailsWith<AgentClosedException> { events[2].ack() }
         assertEquals(listOf("3", "4"), open().backlogTexts())
@@ -132,7 +131,8 @@ class ReceivingTest {
         station.mail("1")
         station.mail("2", ttl = 5.minutes)
         val agent = attached()
-        agent.events().take(2).toList()
+        agent.status.first { it.inHand == 2 }
+        assertFailsWith<IOException> { agent.receiveMany(2) { throw IOException() } }
         sleep(6.minutes)
         assertEquals(listOf("1"), agent.backlogTexts())
         assertEquals(0, agent.status.value.unacknowledged)
@@ -151,7 +151,7 @@ class ReceivingTest {
     fun `a returned event is not doubled by a new session`() = agentTest {
         station.mail("1", "2")
         val agent = attached()
-        agent.events().first()
+        assertFailsWith<IOException> { agent.receive { throw IOException() } }
         agent.suspend()
         assertEquals(listOf("1", "2"), agent.backlogTexts())
     }

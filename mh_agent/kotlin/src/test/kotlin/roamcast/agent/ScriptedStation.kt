@@ -43,6 +43,10 @@ internal class ScriptedStation(private val nanos: () -> Long) {
     @Volatile
     var grantsTokens = true
 
+    /** The messages that a PONG reports as waiting, because the window has no room for them. */
+    @Volatile
+    var withheld = 0
+
     /** Replaces the next WELCOME. */
     @Volatile
     var nextAnswer: ((Hello) -> DownFrame)? = null
@@ -101,7 +105,7 @@ internal class ScriptedStation(private val nanos: () -> Long) {
             is Hello -> nextAnswer.also { nextAnswer = null }?.let { connection.send(it(frame)) }
                 ?: welcome(connection, frame)
 
-            is Ping -> connection.send(Pong(end, stored.size.toLong(), emptyList(), now, end = end))
+            is Ping -> connection.send(Pong(end, stored.size.toLong(), emptyList(), now, end = end + withheld))
 
             is Data -> {
                 if (frame.number > stored.size) stored.add(frame.body.decodeToString())

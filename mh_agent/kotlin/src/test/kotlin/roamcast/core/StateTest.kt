@@ -68,7 +68,7 @@ class StateTest {
 
     @Test
     fun `a later format is refused before any other record is read`() {
-        assertContains(refusalOf(mapOf("format" to Cbor.encode(2), "owner" to EMPTY)), "format 2, from a later release")
+        assertContains(refusalOf(mapOf("format" to Cbor.encode(3), "owner" to EMPTY)), "format 3, from a later release")
     }
 
     @Test
