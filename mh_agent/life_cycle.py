@@ -82,6 +82,8 @@ class LifeCycle:
             if drain.epoch != (epoch := self._driver.core.session.inbox.last_epoch):
                 drain.epoch, drain.has_passed_older = epoch, self._acks.advance_condition()
             step = self._driver.tick(functools.partial(_advance, drain))
+            if step == "wait" and any(self._acks.unfinished[token].is_abandoned for token in drain.unfinished):
+                step = "receive"  # a failed block has given back a parked event
             if step == "receive" and holder is None:
                 self._drains.holder = drain
             elif step == "receive":

@@ -318,6 +318,7 @@ class Station:
             mailbox=self._mailbox,
             metrics=self._metrics,
         )
+        stack.callback(mail.warn_of_missing_acks, "this mail will come again")
         network = self._open_network(stack, state, loop, mail)
         engine = self._build_engine(state, loop, network, mail)
         commands = self._start_services(stack, state, network, engine, mail)

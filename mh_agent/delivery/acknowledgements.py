@@ -17,8 +17,9 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from roamcast.mh_agent.delivery.readers import Block, has_ended
+from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.effects import Delivered, Notice
-from roamcast.middleware.mobile_host.parking import Parking
+from roamcast.middleware.mobile_host.parking import EVENTS_MAX, Parking
 
 if TYPE_CHECKING:
     from roamcast.mh_agent.delivery.readers import Caller
@@ -47,7 +48,8 @@ class Ticket:
     """The value of `Acknowledgements.deliveries` after it."""
     redelivered: bool
     is_abandoned: bool = False
-    passed_by: Block | None = None
+    passed_by: Caller | None = None
+    """The thread or task whose call has made the block pass it."""
 
     def __lt__(self, other: Ticket) -> bool:
         return self.token < other.token
@@ -79,7 +81,7 @@ class Acknowledgements:
             self._tokens.append(token)
         self.deliveries += 1
         ticket = self.unfinished[token] = Ticket(token, content, request, self.deliveries, redelivered)
-        if (block := request.block) is not None:
+        if (block := request.block) is not None and block.is_running:
             if (held := self._held.get(block)) is None:
                 held = self._held[block] = {}
             held[token] = ticket
@@ -94,11 +96,11 @@ class Acknowledgements:
                 if held and (of_block := held.get(latest.request.block)):
                     of_block.pop(latest.token, None)
 
-    def pass_on(self, block: Block, deliveries: int) -> None:
+    def pass_on(self, block: Block, caller: Caller, deliveries: int) -> None:
         """Finish the events that the block has received among the first `deliveries`."""
         passed = list(takewhile(lambda ticket: ticket.delivery <= deliveries, self._held.get(block, {}).values()))
         for ticket in passed:
-            ticket.passed_by = block
+            ticket.passed_by = caller
         self.finish(passed)
 
     def release(self, block: Block) -> list[Ticket]:
@@ -147,6 +149,11 @@ class Acknowledgements:
             if (token := tokens.popleft()) in unfinished:
                 parking.park(unfinished[token].content)
         return token
+
+    def is_saturated(self, core: AgentCore) -> bool:
+        """Return whether the application holds so many events that it must get no new ones."""
+        # The window alone is no bound, because a session with a resume token grants a new one.
+        return core.parking.is_full or len(self.unfinished) >= EVENTS_MAX + core.session.window
 
     def is_unwinding(self, request: Request) -> bool:
         """Return whether the caller is handling an exception that was raised after its block's last event came."""

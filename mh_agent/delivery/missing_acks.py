@@ -46,7 +46,7 @@ class MissingAcks:
         if self._acks.unfinished and now >= self._check_at:
             self._is_overdue, self._check_at = True, now + STOPPED_AFTER
             # Whether the next message fits into the rest of the window depends on its size, which only a station knows.
-            if core.session.is_window_tight and not self._has_logged:
+            if core.session.is_window_tight:
                 core.probe()
         if self._is_overdue and not self._has_logged and self.problem(core):
             self._has_logged = True
@@ -54,9 +54,9 @@ class MissingAcks:
 
     def problem(self, core: AgentCore) -> str | None:
         """Return the problem for the status, if the delivery is stopped."""
-        if not self._is_overdue or not self._acks.in_application():
+        if not self._is_overdue or all(ticket.is_abandoned for ticket in self._acks.unfinished.values()):
             return None
-        is_stopped = core.parking.is_full if core.session.inbox.buffered else core.session.is_window_full
+        is_stopped = self._acks.is_saturated(core) if core.session.inbox.buffered else core.session.is_window_full
         return STOPPED if is_stopped else None
 
     def log_at_close(self, blocks_acknowledge: bool) -> None:

@@ -44,6 +44,8 @@ class Receiver:
         self._driver = driver
         self._acks = acks
         self._missing = missing
+        self._is_paused = False
+        """Whether a caller may be waiting because the application holds too many events."""
         self._on_ack = self._acknowledge_one
         """One bound method for all events, by which `acknowledge` recognises them."""
 
@@ -64,7 +66,7 @@ class Receiver:
             self.put_back(events)  # after a crash they would not count as redelivered
             events, end = [], None
         if block is not None and not block.is_running:  # the events of a call that outlives its block may reach nobody
-            self._deliver_again(self._acks.release(block))
+            self._deliver_again([event._token for event in events if not isinstance(event, Live)])
         if not events and self.closing:
             raise AgentClosed("the agent is closed")
         if not events and end is not None:
@@ -86,7 +88,8 @@ class Receiver:
             event.redelivered = redelivered
         end = None
         # Without buffered entries, only live messages, notices and the end of the stream can follow.
-        for _ in range(0 if core.parking.is_full and core.session.inbox.buffered else limit - len(events)):
+        self._is_paused = acks.is_saturated(core)
+        for _ in range(0 if self._is_paused and core.session.inbox.buffered else limit - len(events)):
             delivery = core.take()
             if delivery is None or type(delivery) is do.Ended:
                 if not events and core.session.inbox.holds_skipped:  # they could fill the window
@@ -154,15 +157,16 @@ class Receiver:
 
     def _pass_previous(self, request: Request) -> None:
         if (block := request.block) is not None and self.auto and block.is_running and not self.blocks.has_error(block):
-            self._acks.pass_on(block, request.deliveries)
+            self._acks.pass_on(block, request.caller, request.deliveries)
             self._advance(self._driver.core)
 
     def end_block(self, block: Block, deliveries: int) -> None:
         """Settle the events of a block that has ended. Only those among the first `deliveries` have reached it."""
         driver = self._driver
         with contextlib.suppress(AgentClosed), driver.lock:
+            driver.require_open()
             if self.auto and not block.has_failed:
-                self._acks.pass_on(block, deliveries)
+                self._acks.pass_on(block, block.owner, deliveries)
             left = self._acks.release(block)
             self._deliver_again([ticket for ticket in left if block.has_failed or ticket.delivery > deliveries])
             driver.tick(self._advance)
@@ -189,13 +193,13 @@ class Receiver:
         """`caller` is None for the current thread or task."""
         driver = self._driver
         with driver.lock:
-            passing = [ticket.passed_by for ticket in tickets if ticket.passed_by is not None]
-            too_early = [block for block in passing if block.owner is not (caller or current_caller())]
+            passed = [ticket for ticket in tickets if ticket.passed_by is not None]
+            too_early = [one.request.block for one in passed if one.passed_by is not (caller or current_caller())]
             if not driver.stopped:
                 self._acks.finish(tickets)
                 driver.tick(self._advance)
             if too_early:
-                for block in too_early:
+                for block in filter(None, too_early):
                     self.blocks.set_error(block, PASSED)
                 driver.notify()
                 _log.error("%s: %s", driver.name, PASSED)  # a pool may swallow the error, and the block may be over
@@ -204,9 +208,9 @@ class Receiver:
             driver.require_saved()
 
     def _advance(self, core: AgentCore) -> None:
-        was_full = core.parking.is_full
         if (token := self._acks.advance(core.parking)) is not None:
             core.ack(token)
-        if was_full and not core.parking.is_full:
+        if self._is_paused and not self._acks.is_saturated(core):
+            self._is_paused = False
             self._driver.notify()
         self._missing.note_progress(core.session.now)

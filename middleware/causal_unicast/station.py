@@ -158,7 +158,7 @@ class MailStation:
         if mail.number > COUNT_MAX:
             raise MailRefused("numbers-used-up", "this station has no numbers left")
         if to == self._own:
-            if self._inbox_bytes >= settings.inbox_bytes_max:
+            if self.is_inbox_full:
                 raise MailRefused("inbox-full", "this station's inbox is full; read and acknowledge its mail first")
         elif self._windows[to].bytes + mail.size > settings.outbox_bytes_max:
             # Despite the reason code, this is the sender's outbox for `to`, not the receiver's inbox.
@@ -214,7 +214,7 @@ class MailStation:
             self._acks.setdefault(sender, {})[number] = None
             return
         blocked = self._held_index.blocked_by(mail)
-        if self._inbox_bytes >= settings.inbox_bytes_max or self._exceeds_held_limit(mail, blocked is not None):
+        if self.is_inbox_full or self._exceeds_held_limit(mail, blocked is not None):
             self._postponed += 1
             return
         if blocked is not None:
@@ -381,6 +381,11 @@ class MailStation:
     def acknowledged_by(self, peer: int) -> int:
         """Return the highest number of this station's mail that `peer` has ever acknowledged."""
         return self._image.acknowledged.get(peer, 0)
+
+    @property
+    def is_inbox_full(self) -> bool:
+        """Whether no mail is accepted until the application consumes some."""
+        return self._inbox_bytes >= self._settings.inbox_bytes_max
 
     def unread(self) -> tuple[InboxItem, ...]:
         """Return the inbox items that the application has not consumed, in order."""

@@ -6,7 +6,7 @@ same record as the acknowledgement that passes it. From then on the agent, not t
 restart.
 
 Parking never refuses an event, so every acknowledgement can be saved. The agent instead delivers no new events while
-the parking is full, which bounds the excess by one window.
+the parking is full, so it exceeds its limits only by what the application already holds.
 """
 
 from __future__ import annotations

@@ -131,7 +131,8 @@ class Session:
         self._settings = settings
         self._effects = effects
         self._epoch = 0
-        self._window = settings.window_entries
+        self.window = settings.window_entries
+        """The entries that the station sends without an acknowledgement."""
         self._ack_entries = settings.ack_entries
         self._ack_bytes = settings.ack_bytes
         """The acknowledged entries, and their bytes, that make an ACK due in this session."""
@@ -173,9 +174,9 @@ class Session:
         self._refusals.clear()
         self._live_uplink = LiveUplink(self.now)
         self._live_pause = PingBarrier()
-        self._window = frame.window_entries
+        self.window = frame.window_entries
         self._live_delta = frame.live_delta
-        self._ack_entries = min(self._settings.ack_entries, max(1, self._window // 4))
+        self._ack_entries = min(self._settings.ack_entries, max(1, self.window // 4))
         self._ack_bytes = self._settings.ack_bytes
         if self.options is not None:
             self._ack_bytes = min(self._ack_bytes, self.options.window_bytes // 4)
@@ -359,7 +360,7 @@ class Session:
         self._extend_timeouts(frame.entries)
         (self.liveness.record_received if frame.entries else self.liveness.record_answer)(self.now)
         self._check_clock(frame.entries)
-        if inbox.unacknowledged > self._window * self._settings.window_excess:
+        if inbox.unacknowledged > self.window * self._settings.window_excess:
             return "window exceeded"
         return None
 
@@ -584,9 +585,9 @@ class Session:
 
     @property
     def is_window_tight(self) -> bool:
-        """Whether the next message may exceed the window's bytes. The factor allows for what else a station counts."""
-        largest = self.outbox.message_bytes_max
-        return self.options is not None and 2 * (self.inbox.unacknowledged_bytes + largest) > self.options.window_bytes
+        """Whether the next message may exceed the window's bytes."""
+        largest = self._settings.message_bytes_max
+        return self.options is not None and self.inbox.unacknowledged_bytes + largest > self.options.window_bytes
 
     @property
     def is_window_full(self) -> bool:
@@ -595,7 +596,7 @@ class Session:
         has_more = self.backlog_end is not None and self.backlog_end > inbox.position
         awaits_report = inbox.pages.is_awaited and inbox.pages.is_report_due
         return self.is_open and (
-            inbox.unacknowledged >= self._window or awaits_report or (has_more and self.is_window_tight)
+            inbox.unacknowledged >= self.window or awaits_report or (has_more and self.is_window_tight)
         )
 
     def ack(self, token: int) -> None:
@@ -685,7 +686,7 @@ class Session:
     def _report_pages(self) -> None:
         """Send RETAINED_ACK, unless more than a window of retained messages is unacknowledged."""
         window_bytes = self._settings.ack_bytes if self.options is None else self.options.window_bytes
-        if (page := self.inbox.pages.take_report(self._window, window_bytes)) is not None:
+        if (page := self.inbox.pages.take_report(self.window, window_bytes)) is not None:
             self._effects.send(RetainedAck(self._epoch, page))
 
     def _cursor_reported(self) -> None:

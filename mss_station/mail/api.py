@@ -128,6 +128,8 @@ class Mailbox:
         self._offers: deque[Offer] = deque()
         self._unfinished: set[Future[Any]] = set()
         """The results of all unfinished requests."""
+        self._taken: dict[tuple[int, int], Offer] = {}
+        """The results of `receive` that lack their `ack`, by position and loss report, oldest first."""
         self._reader: object = None
 
     # ---- called by the program ----
@@ -169,6 +171,7 @@ class Mailbox:
             if self._closed_reason is not None:
                 raise StationStopped(self._closed_reason)
             offer = self._offers.popleft()
+            self._taken[offer.position, offer.lost] = offer
         if offer.lost:
             return MailLoss(lambda: self._acknowledge(offer), offer.station, offer.numbers)
         return StationMessage(lambda: self._acknowledge(offer), offer.station, offer.body, offer.number)
@@ -176,6 +179,8 @@ class Mailbox:
     def _acknowledge(self, offer: Offer) -> None:
         taking = AckRequest(offer.position, offer.lost, Future(), alone=True)
         self._submit(taking)
+        with self._changed:
+            self._taken.pop((offer.position, offer.lost), None)
         taking.result.result()
 
     def _settled(self, result: Future[Any]) -> None:
@@ -231,6 +236,21 @@ class Mailbox:
                 each for each in self._offers if (each.lost != lost if lost else each.lost or each.position > upto)
             )
 
+    def missing_acks(self) -> str | None:
+        """Describe the results that the program has received and not acknowledged, if there are any."""
+        with self._changed:
+            if (oldest := next(iter(self._taken.values()), None)) is None:
+                return None
+            what = (
+                f"the loss report for {oldest.station}" if oldest.lost else f"{oldest.station}'s mail {oldest.number}"
+            )
+            return f"call ack() on each result of receive() ({len(self._taken)} in all; the oldest is {what})"
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the program has received everything that was offered."""
+        return not self._offers
+
     def end_reading(self, key: object) -> None:
         """Release the reader role if `key` holds it."""
         with self._changed:
@@ -245,6 +265,7 @@ class Mailbox:
             left, self._unfinished = self._unfinished, set()
             self.requests.clear()
             self._offers.clear()
+            self._taken.clear()
             self._reader = self.reader = None
             self._changed.notify_all()
         for result in left:

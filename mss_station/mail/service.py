@@ -7,6 +7,7 @@ and a station counts as retired once its end is final. See docs/internals/causal
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, get_args
 
@@ -271,6 +272,8 @@ class MailService:
         """Send the tick's frames, and offer new mail and loss reports to the reader."""
         if self._outgoing or self._drain_frames:
             self._send_frames(peers)
+        if self.core.is_inbox_full and self._mailbox.is_read:
+            self.warn_of_missing_acks("the inbox is full")
         losses = [slot for slot in self.losses if slot not in self._offered_losses]
         if not self._arrived and not losses:
             return
@@ -283,6 +286,11 @@ class MailService:
         self._mailbox.offer(offers)
         for subscriber in self._subscribers:
             subscriber()
+
+    def warn_of_missing_acks(self, consequence: str) -> None:
+        """Log the mail that the program has received and not acknowledged."""
+        if (missing := self._mailbox.missing_acks()) is not None:
+            self._metrics.line(logging.WARNING, "mail_unacknowledged", f"{consequence}; {missing}", consequence)
 
     def reload(self, image: DurableState, *, rolled_back: bool) -> None:
         """Rebuild the mail core from the store, and discard all unsent output."""

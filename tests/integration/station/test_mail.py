@@ -101,7 +101,7 @@ def test_the_commands_send_print_and_acknowledge(
     assert "no reader" in run("status", first)[1] and "0 unread (0 Bytes of 64.0 MiB)" in run("status", second)[1]
 
 
-def test_only_unacknowledged_mail_comes_again(make_group: MakeGroup) -> None:
+def test_only_unacknowledged_mail_comes_again(make_group: MakeGroup, caplog: pytest.LogCaptureFixture) -> None:
     group = make_group(1)
     station = group.start("s1").station
     for number in range(5):
@@ -117,6 +117,19 @@ def test_only_unacknowledged_mail_comes_again(make_group: MakeGroup) -> None:
         assert [message.body for message in taken] == expected and station.receive(0) is None
         taken[done].ack()
     assert group.running["s1"].status()["mail"]["inbox"]["bytes"] == 0
+    assert "call ack() on each result of receive() (3 in all; the oldest is s1's mail 2)" in caplog.text
+
+
+def test_a_program_that_fills_its_inbox_is_told(
+    make_group: MakeGroup, until: Until, caplog: pytest.LogCaptureFixture
+) -> None:
+    group = make_group(1)
+    group.configure("mail-inbox-bytes", "1MiB")
+    station = group.start("s1").station
+    for _ in range(4):
+        station.send("s1", bytes(256 << 10))
+        assert station.receive(20) is not None
+    until(lambda: "mail_unacknowledged: the inbox is full; call ack()" in caplog.text)
 
 
 def test_a_program_does_not_read_beside_a_command(make_group: MakeGroup, until: Until) -> None:

@@ -118,6 +118,17 @@ def test_a_full_parking_stops_the_delivery_but_no_acknowledgement(loaded, saved_
         assert waiting.result(10).body == b"5"
 
 
+def test_further_windows_do_not_let_the_application_hold_ever_more(make_agent, station, monkeypatch):
+    monkeypatch.setattr("roamcast.mh_agent.delivery.acknowledgements.EVENTS_MAX", 1)
+    agent = make_agent()
+    station.welcome(window_entries=2)
+    station.deliver(0, b"1", b"2", b"3", b"4")
+    events = [agent.receive(10) for _ in range(3)]
+    assert agent.receive(0) is None
+    events[0].ack()
+    assert agent.receive(0).body == b"4"
+
+
 def test_close_lets_another_thread_finish(loaded, saved_state, monkeypatch):
     monkeypatch.setattr("roamcast.mh_agent.runtime.HANDLER_GRACE_S", 10)
     agent = loaded()
@@ -142,6 +153,11 @@ def test_close_removes_finished_parked_events_from_the_file(make_agent, station,
     assert b"confidential" not in state.read_bytes()
 
 
+def answer(station):
+    if station.socket.poll(20) and isinstance(station.expect(object), Ping):
+        station.send(Pong(2, end=2))
+
+
 def test_a_drain_waits_for_an_event_that_a_later_one_has_overtaken(make_agent, station):
     agent = make_agent(suspended=True)
     drain, held = agent.drain(60), []
@@ -149,17 +165,37 @@ def test_a_drain_waits_for_an_event_that_a_later_one_has_overtaken(make_agent, s
         loop = pool.submit(lambda: [event.ack() if held else held.append(event) for event in drain])
         station.welcome()
         station.deliver(0, b"1", b"2")
-
-        def answer():
-            if station.socket.poll(20) and isinstance(station.expect(object), Ping):
-                station.send(Pong(2, end=2))
-
         while not agent.status["parked"]:
-            answer()
+            answer(station)
         for _ in range(15):
-            answer()
+            answer(station)
         assert not loop.done()
         held[0].ack()
         while not loop.done():
-            answer()
+            answer(station)
     assert (drain.complete, drain.problem) == (True, None)
+
+
+def test_a_drain_yields_a_parked_event_again_whose_block_has_failed(make_agent, station):
+    def handle():
+        with pytest.raises(ValueError), agent.reader():
+            next(drain)
+            in_thread(agent.receive, 10).ack()
+            raise ValueError
+        for _ in range(3):  # until the backlog counts as acknowledged
+            with pytest.raises(ValueError), agent.reader():
+                raise ValueError(next(drain))
+        with agent.reader():
+            return [event.body for event in drain]
+
+    agent = make_agent(suspended=True)
+    drain = agent.drain(20)
+    with ThreadPoolExecutor(1) as pool:
+        loop = pool.submit(handle)
+        station.welcome()
+        station.expect(Ping)
+        station.deliver(0, b"1", b"2")
+        station.send(Pong(2, end=2))
+        while not loop.done():
+            answer(station)
+    assert (loop.result(), drain.complete) == ([b"1"], True)

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from roamcast.mh_agent import Agent, AsyncAgent, LocalProtocolError
+from roamcast.mh_agent import Agent, AgentClosed, AsyncAgent, LocalProtocolError
 from roamcast.mh_agent.delivery.receiving import Receiver
 
 
@@ -234,6 +234,55 @@ def test_a_timely_ack_and_one_of_the_block_itself_are_no_error(loaded, saved_sta
         pool.submit(first.ack).result()
         second.ack()
     assert saved_state().cursor == 3
+
+
+def test_the_caller_that_passes_an_event_counts_as_its_block(credential, station):
+    async def main():
+        async def job():
+            first, _ = await agent.receive(10), await agent.receive(10)
+            await agent.ack(first)
+
+        async with AsyncAgent(credential) as agent:
+            await asyncio.to_thread(station.welcome)
+            station.deliver(0, b"1", b"2", b"3")
+            with agent.reader():
+                await asyncio.create_task(job())
+            with pytest.raises(LocalProtocolError, match=PASSED), agent.reader():
+                held = await agent.receive(10)
+                await asyncio.create_task(asyncio.to_thread(agent.agent.receive, 0))
+                await agent.ack(held)
+
+    asyncio.run(main())
+
+
+def test_a_receive_that_is_still_queued_does_not_give_back_what_its_block_has_finished(
+    credential, station, saved_state
+):
+    async def main():
+        async with AsyncAgent(credential) as agent:
+            await asyncio.to_thread(station.welcome)
+            station.deliver(0, b"1")
+            busy = threading.Event()
+            with agent.reader():
+                early = agent.receive(0)  # so it does not pass the event below
+                await agent.receive(10)
+                agent._submit(busy.wait, 10)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(early, 0.01)
+            busy.set()
+            assert await agent.receive(0) is None
+
+    asyncio.run(main())
+    assert saved_state().cursor == 1
+
+
+def test_a_block_passes_nothing_after_close(loaded):
+    agent = loaded()
+    with agent.reader():
+        event = agent.receive(10)
+        agent.close(acknowledge=False)
+    with ThreadPoolExecutor(1) as pool:
+        assert type(pool.submit(event.ack).exception()) is AgentClosed
 
 
 def test_the_ack_of_another_task_for_a_passed_event_fails_in_both_places(credential, station):
