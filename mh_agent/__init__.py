@@ -19,6 +19,7 @@ from roamcast.mh_agent.events import (
     SubscriptionState,
 )
 from roamcast.mh_agent.receipt import Receipt, ReceiptState
+from roamcast.mh_agent.state.erasure import erase_received
 from roamcast.mh_agent.state.log import StateStore
 from roamcast.mh_agent.status import AgentState, Status
 from roamcast.middleware.errors import Error, LocalProtocolError
@@ -73,6 +74,7 @@ __all__ = [
     "Subscription",
     "SubscriptionState",
     "add_secret_key",
+    "erase_received",
     "generate_keys",
 ]
 
