@@ -22,7 +22,8 @@ import javax.crypto.spec.SecretKeySpec
 import kotlin.time.Duration.Companion.seconds
 
 private const val HELP =
-    "Commands: show, hide, sign-in CODE, accepted N, declined N, delivered N, push, stop-job, network, dismiss, sign-out"
+    "Commands: show, hide, sign-in CODE, accepted N, declined N, delivered N, push, stop-job, network, dismiss, " +
+        "sign-out, discard"
 
 /**
  * Runs the courier's logic in a process that tests can kill, until the input ends. It then closes nothing.
@@ -66,6 +67,7 @@ private class Console(private val courier: Courier, private val shade: Shade, pr
             "network" -> courier.networkChanged()
             "dismiss" -> shade.showing.onEach(shade::cancel).forEach { courier.markAnnounced(it) }
             "sign-out" -> courier.signOut()
+            "discard" -> courier.discard()
             else -> println(HELP)
         }
     }

@@ -15,8 +15,8 @@ from tests.integration.kotlin.office import Office
 from tests.support.waiting import until
 
 KILLED = 9
-SIGNED_OUT = {"lock", "keystore", "roamcast.records.lock"}
-DISCARDED_ONE = "No account is open\nSigned out. Unsent replies discarded: 1"
+SIGNED_OUT = {"lock", "keystore"}
+SENDING_ONE = "No account is open\nSigned out. Replies that are still being sent: 1"
 
 pytestmark = pytest.mark.long
 
@@ -146,7 +146,17 @@ def test_a_push_sends_the_offline_replies_of_a_killed_app_and_fetches_orders(off
     assert phone.process.wait(60) == 0
 
 
-WRITES = ["keystore", "keys", "credential", "order", "announced", *2 * ["answer", "mark"], "account", "orders"]
+WRITES = [
+    "keystore",
+    "keys",
+    "credential",
+    "order",
+    "announced",
+    *2 * ["answer", "mark"],
+    "intent",
+    "orders",
+    "account",
+]
 STEPS = 2 * len(WRITES) + len(["notification"])
 """The steps of Console.kt, from sign-in to sign-out. One further case shows that there are no more."""
 BEFORE_THE_INPUT_IS_SAVED = (1, 2, 3, 4, 5, 12, 16, 20)
@@ -230,27 +240,55 @@ def test_a_kill_during_the_sign_out_leaves_no_notification(office, phone, name):
     assert phone.showing() == ["private"]
     phone.start("sign-out", fatal_step=2)
     assert phone.process.wait(60) == KILLED
-    assert "account" not in phone.files() and phone.showing() == []
-
-
-def test_a_sign_out_that_is_killed_on_a_silent_link_is_finished_and_counted_by_a_push(office, phone, name):
-    office.assign(name, "private")
-    phone.lists("private (new)")
-    office.group.cut(name, silent=True)
-    phone.type("accepted 1", "sign-out")
-    until(lambda: "account" not in phone.files(), "the intent is saved")
-    phone.kill()
-    [proxy] = office.group.links.select(name, "s1")
-    proxy.cut()  # or the link would deliver what it holds
-    office.group.restore(name)
-    assert "orders.json" in phone.files()
+    assert phone.showing() == []
     phone.start()
     assert phone.push()
-    assert phone.files() == SIGNED_OUT | {"discarded"}
+    assert phone.files() == SIGNED_OUT
+
+
+def sign_out_with_a_reply(office, phone, name):
+    """Leave the courier's link cut."""
+    office.assign(name, "private")
+    phone.lists("private (new)")
+    office.group.cut(name)
+    phone.type("accepted 1", "sign-out")
+    phone.shows(SENDING_ONE)
+    assert not [file for file in phone.folder.rglob("*") if file.is_file() and b"private" in file.read_bytes()]
+
+
+@pytest.mark.full
+def test_the_reply_of_a_signed_out_courier_outlasts_a_kill_and_is_sent_by_a_push(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    phone.kill()
+    office.group.restore(name)
+    phone.start()
+    assert phone.push()
+    office.gets(name, "private accepted")
+    assert phone.files() == SIGNED_OUT
+
+
+def test_a_courier_who_signs_in_again_keeps_the_host_and_its_waiting_orders(office, phone):
+    name, code = office.invite()
+    phone.start("show", f"sign-in {code}")
+    phone.shows(f"{name}: open")
+    sign_out_with_a_reply(office, phone, name)
+    office.assign(name, "waiting")
+    phone.type(f"sign-in {code}")
+    phone.shows(f"{name}: ")
+    office.group.restore(name)
+    phone.type("network")
+    phone.lists("waiting (new)")
+    office.gets(name, "private accepted")
+
+
+def test_the_reply_of_a_revoked_host_is_reported_and_stays_until_it_is_discarded(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    office.group.admin.hosts.revoke(name)
+    office.group.restore(name)
     phone.start("show")
-    phone.shows(DISCARDED_ONE)
-    assert office.call(office.dispatcher._agent.catch_up, 60)
-    assert office.replies[name] == []
+    phone.shows("Replies that could not be sent: 1")
+    phone.type("discard")
+    until(lambda: phone.files() == SIGNED_OUT and phone.screen() == "No account is open", "all is erased")
 
 
 @pytest.mark.parametrize("is_restarted", [False, True], ids=["suspended", "not-open"])
@@ -275,16 +313,15 @@ def test_the_next_user_inherits_nothing(office, phone, name, is_online):
     if not is_online:
         office.group.cut(name)
     phone.type("accepted 1", "push", "sign-out")
-    until(lambda: phone.files() == SIGNED_OUT | (set() if is_online else {"discarded"}), "all is erased")
-    phone.shows("No account is open" if is_online else DISCARDED_ONE)
-    office.group.restore(name)
+    phone.shows("No account is open" if is_online else SENDING_ONE)
     successor = phone.sign_in()
-    assert "discarded" not in phone.files()
     office.assign(successor, "next")
     phone.lists("next (new)")
     phone.type("declined 1")
     office.gets(successor, "next declined")
-    assert office.replies[name] == (["private accepted"] if is_online else [])
+    office.group.restore(name)
+    phone.type("network")
+    office.gets(name, "private accepted")
 
 
 def test_a_wrong_code_does_not_spoil_a_sign_in_whose_answer_was_lost(office, phone):
@@ -367,7 +404,7 @@ def test_the_network_callback_gives_up_a_silent_link(office, phone, name):
 
 
 @pytest.mark.parametrize("other_key", [None, bytes(16)], ids=["missing", "replaced"])
-def test_a_lost_keystore_key_erases_nothing_until_the_user_signs_out(office, phone, name, other_key):
+def test_a_lost_keystore_key_erases_nothing_until_the_user_discards_it(office, phone, name, other_key):
     office.assign(name, "one")
     phone.lists("one (new)")
     keystore = phone.folder / "keystore"
@@ -384,7 +421,7 @@ def test_a_lost_keystore_key_erases_nothing_until_the_user_signs_out(office, pho
     assert phone.push()
     phone.lists("one (new)")
     start_without_key()
-    phone.type("sign-out")
+    phone.type("discard")
     office.assign(phone.sign_in(), "two")
     phone.lists("two (new)")
 
@@ -445,7 +482,7 @@ def test_the_job_empties_a_full_outbox(office, phone, name):
 
 def test_the_notice_of_a_lost_state_outlasts_the_background_job(phone, name):
     phone.kill()
-    (phone.folder / "agent/roamcast.records").unlink()
+    next(phone.folder.glob("agent*/roamcast.records")).unlink()
     phone.start()
     assert phone.push()
     phone.start("show")

@@ -189,7 +189,7 @@ class AppTest {
     }
 
     @Test
-    fun `signing out offline counts the discarded answer, and nothing signs in again`() {
+    fun `after signing out offline the job sends the answer, and nothing signs in again`() {
         val name = phone.signIn()
         Office.assign(name, "one")
         phone.shows("one (new)")
@@ -197,15 +197,15 @@ class AppTest {
         phone.accept()
         phone.signOut()
         phone.activity.recreate()
-        phone.push() // This waits until the sign-out has ended.
+        phone.shows("Signed out. Replies that are still being sent: 1")
         Office.restore(name)
+        assertTrue(phone.runJob())
+        phone.until("the reply") { Office.replies(name) == listOf("one accepted") }
         val dials = Office.dials(name)
         phone.push()
-        assertTrue(phone.runJob())
         phone.activity.recreate()
-        phone.shows("Signed out. Unsent replies discarded: 1")
+        phone.shows("No account is open")
         assertEquals(dials, Office.dials(name))
-        assertEquals(emptyList<String>(), Office.replies(name))
     }
 
     @Test

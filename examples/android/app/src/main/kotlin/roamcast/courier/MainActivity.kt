@@ -22,6 +22,7 @@ class MainActivity : Activity() {
     private val signIn by lazy { button("Sign in") { app.scope.launch { app.courier.signIn("${code.text}") } } }
     private val orders by lazy { column() }
     private val signOut by lazy { button("Sign out", ::confirmSignOut) }
+    private val discard by lazy { button("Discard", ::confirmDiscard) }
     private val orderViews = HashMap<MessageKey, OrderView>()
     private var unsent = 0
     private var whileVisible: Job? = null
@@ -34,7 +35,7 @@ class MainActivity : Activity() {
         code.isSingleLine = true
         val content = column()
         content.setPadding(margin, margin, margin, margin)
-        listOf(heading, warning, code, signIn, orders, signOut).forEach(content::addView)
+        listOf(heading, warning, code, signIn, orders, signOut, discard).forEach(content::addView)
         val page = ScrollView(this)
         page.fitsSystemWindows = true
         page.addView(content)
@@ -60,13 +61,14 @@ class MainActivity : Activity() {
 
     private fun show(screen: Screen) {
         val isSignedIn = screen.name != null
-        unsent = screen.unsent
+        unsent = screen.unsent + screen.leftUnsent
         heading.text = screen.heading
         warning.text = screen.warning
         if (isSignedIn) code.text.clear()
         code.showIf(!isSignedIn)
         signIn.showIf(!isSignedIn)
-        signOut.showIf(isSignedIn || screen.problem != null)
+        signOut.showIf(isSignedIn)
+        discard.showIf(!isSignedIn && (screen.problem != null || screen.left.isNotEmpty()))
         showOrders(screen.rows)
     }
 
@@ -85,8 +87,22 @@ class MainActivity : Activity() {
 
     private fun confirmSignOut() {
         AlertDialog.Builder(this)
-            .setMessage("This erases your orders and any replies that cannot be sent now.")
-            .setPositiveButton("Sign out") { _, _ -> app.scope.launch { app.courier.signOut() } }
+            .setMessage("This erases your orders. Your unsent replies are still sent, unless you discard them.")
+            .setPositiveButton("Sign out") { _, _ -> signOut() }
+            .setNeutralButton("Discard and sign out") { _, _ -> app.scope.launch { app.courier.discard() } }
+            .setNegativeButton("Cancel", null)
+            .show()
+    }
+
+    private fun signOut() = app.scope.launch {
+        scheduleSync(app) // As for an answer, because the replies must leave even if the app is killed.
+        app.courier.signOut()
+    }
+
+    private fun confirmDiscard() {
+        AlertDialog.Builder(this)
+            .setMessage("This erases all accounts on this phone, with their unsent replies.")
+            .setPositiveButton("Discard") { _, _ -> app.scope.launch { app.courier.discard() } }
             .setNegativeButton("Cancel", null)
             .show()
     }

@@ -4,11 +4,13 @@ import okhttp3.MediaType.Companion.toMediaType
 import okhttp3.OkHttpClient
 import okhttp3.Request
 import okhttp3.RequestBody.Companion.toRequestBody
+import org.json.JSONArray
 import org.json.JSONObject
 import roamcast.agent.Credential
 import roamcast.agent.generateKeys
 import java.net.HttpURLConnection.HTTP_FORBIDDEN
 import java.security.GeneralSecurityException
+import java.util.UUID
 import java.util.concurrent.TimeUnit
 import javax.crypto.Cipher
 import javax.crypto.SecretKey
@@ -18,7 +20,10 @@ private const val FILE = "account"
 private const val CIPHER = "AES/GCM/NoPadding"
 private const val NONCE_BYTES = 12
 private const val TAG_BITS = 128
-private const val UNREADABLE = "The keystore cannot unlock the account. Try again later, or sign out."
+private const val UNREADABLE = "The keystore cannot unlock the account. Try again later, or discard it."
+
+/** The start of the name of each folder with an agent's state. */
+const val STATE_PREFIX = "agent"
 
 /** The keeper of one AES key. */
 interface Keystore {
@@ -28,29 +33,58 @@ interface Keystore {
     fun create(): SecretKey
 }
 
-class Login(val credential: String, val secretKey: String)
+/** [folder] is the name of the folder with the agent's state. */
+class Login(val credential: String, val secretKey: String, val folder: String)
 
-/** The host's key and credential, in one file that the keystore's key encrypts. The calls block. */
+/**
+ * The keys and credentials, in one file that the keystore's key encrypts. The calls block.
+ *
+ * The file has the current login, and under `signedOut` those whose outbox has yet to be sent.
+ */
 class Account(private val storage: Storage, private val keystore: Keystore, private val backend: String) {
     private val http by lazy { OkHttpClient.Builder().callTimeout(30, TimeUnit.SECONDS).build() }
 
-    fun login(): Login? =
-        load().takeIf { it.has("credential") }?.run { Login(getString("credential"), getString("secret")) }
+    fun login(): Login? = load().takeIf { it.has("credential") }?.toLogin()
 
-    /** A used code works only with its first key, so the key is saved before the request, whose answer may be lost. */
+    fun signedOut(): List<Login> = load().signedOut.map { it.toLogin() }
+
+    /**
+     * A used code works only with its first key, so the key is saved before the request, whose answer may be lost.
+     *
+     * The code of a signed-out login whose outbox is still here continues that login, if the backend accepts it.
+     */
     fun enrol(typedCode: String) {
         val code = typedCode.trim().uppercase()
         val attempts = load()
-        if (!attempts.has(code)) {
+        val former = attempts.signedOut.find { it.optString("code") == code }
+        if (former == null && !attempts.has(code)) {
             val keys = generateKeys()
-            save(attempts.put(code, JSONObject().put("public", keys.publicKey).put("secret", keys.secretKey)))
+            val attempt = JSONObject().put("public", keys.publicKey).put("secret", keys.secretKey).put("code", code)
+            save(attempts.put(code, attempt.put("folder", "$STATE_PREFIX-${UUID.randomUUID()}")))
         }
-        val attempt = attempts.getJSONObject(code)
-        save(attempt.put("credential", requestCredential(code, attempt.getString("public"))))
+        val attempt = former ?: attempts.getJSONObject(code)
+        attempt.put("credential", requestCredential(code, attempt.getString("public")))
+        save(attempt, attempts.signedOut.filter { it !== former })
     }
 
-    /** This works even if the keystore does not. The next account replaces the keystore's key. */
-    fun erase() = storage.delete(FILE)
+    /** Ends the current login, and keeps its key for the outbox. */
+    fun signOut() {
+        val account = load()
+        val others = account.signedOut
+        account.remove("signedOut")
+        if (account.has("credential")) save(JSONObject(), others + account)
+    }
+
+    /** Erases the key of a signed-out login. */
+    fun forget(login: Login) = load().let { all ->
+        save(all, all.signedOut.filter { it.toLogin().folder != login.folder })
+    }
+
+    /** Erases the current login. Without one, or if the keystore fails, it erases all. */
+    fun discard() {
+        val account = runCatching { load() }.getOrNull()?.takeIf { it.has("credential") }
+        save(JSONObject(), account?.signedOut.orEmpty())
+    }
 
     private fun requestCredential(code: String, publicKey: String): String {
         val body = JSONObject().put("code", code).put("public_key", publicKey).toString()
@@ -62,7 +96,10 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
         }
     }
 
-    private fun save(account: JSONObject) {
+    /** After the file is deleted, the next account replaces the keystore's key. */
+    private fun save(account: JSONObject, signedOut: List<JSONObject> = account.signedOut) {
+        account.put("signedOut", JSONArray(signedOut).takeIf { signedOut.isNotEmpty() })
+        if (account.length() == 0) return storage.delete(FILE)
         val cipher = Cipher.getInstance(CIPHER)
         cipher.init(Cipher.ENCRYPT_MODE, if (storage.read(FILE) == null) keystore.create() else keystore.find())
         storage.write(FILE, cipher.iv + cipher.doFinal(account.toString().encodeToByteArray()))
@@ -81,3 +118,8 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
         }
     }
 }
+
+private val JSONObject.signedOut get() = optJSONArray("signedOut")?.run { List(length(), ::getJSONObject) }.orEmpty()
+
+private fun JSONObject.toLogin() =
+    Login(getString("credential"), getString("secret"), optString("folder", STATE_PREFIX))

@@ -6,6 +6,7 @@ import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.SupervisorJob
+import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.coroutineScope
@@ -19,7 +20,6 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.sync.Mutex
 import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.withContext
-import kotlinx.coroutines.withTimeoutOrNull
 import roamcast.agent.Agent
 import roamcast.agent.MessageKey
 import roamcast.agent.Options
@@ -31,18 +31,13 @@ import kotlin.time.Duration.Companion.seconds
 /** The time for which the agent stays attached without a viewer, so that a rotation keeps the connection. */
 private val LINGER = 3.seconds
 
-/** The longest wait of a sign-out. It lets `catchUp` replace a connection that has silently died. */
-private val SIGN_OUT_TIMEOUT = 8.seconds
-
-/** The owner of the process's one agent. Any thread may call it. Failures appear in [screens] and are not thrown. */
+/** The owner of the process's agents. Any thread may call it. Failures appear in [screens] and are not thrown. */
 class Courier(
     private val storage: Storage,
     private val account: Account,
     private val notifier: Notifier,
     private val clock: (() -> Long)? = null,
 ) {
-    private val stateFolder = File(storage.folder, "agent")
-    private val discards = Discards(storage)
     private val content = MutableStateFlow(Screen())
     private val problem = MutableStateFlow<String?>(null)
 
@@ -55,13 +50,14 @@ class Courier(
     }
     private val scope = CoroutineScope(SupervisorJob() + Dispatchers.IO + onFailure)
     private val mutex = Mutex()
+    private val outboxes = Outboxes(storage, account, scope, mutex, ::openAgent)
     private var work: Job? = null
 
     @Volatile
     private var shift: Shift? = null
 
-    val screens: Flow<Screen> = combine(content, problem, refusal) { content, problem, refusal ->
-        content.copy(problem = problem ?: refusal)
+    val screens: Flow<Screen> = combine(content, problem, refusal, outboxes.all) { content, problem, refusal, left ->
+        content.copy(problem = problem ?: refusal, left = if (content.name == null) left.values.toList() else listOf())
     }
 
     suspend fun signIn(code: String) = perform {
@@ -87,45 +83,47 @@ class Courier(
     }
 
     /** Receives and sends what is waiting. Returns false if it should be tried again. */
-    suspend fun sync(timeout: Duration): Boolean {
+    suspend fun sync(timeout: Duration): Boolean = coroutineScope {
         val isAllQueued = perform { open()?.announceOrders() } // A full outbox fails this, and must still be sent.
-        val agent = shift?.agent ?: return isAllQueued
+        val areOthersSent = async { outboxes.await(timeout) }
+        val agent = shift?.agent ?: return@coroutineScope areOthersSent.await() && isAllQueued
         val isCaughtUp = try {
             agent.catchUp(timeout)
         } catch (_: RoamcastException) {
             false
         }
-        return (isCaughtUp && isAllQueued) || agent.status.value.ended != null
+        areOthersSent.await() && ((isCaughtUp && isAllQueued) || agent.status.value.ended != null)
     }
 
     fun networkChanged() {
         shift?.agent?.networkChanged()
+        outboxes.networkChanged()
     }
 
-    /** Ask a backend to revoke the host only after this, because a revocation discards the unsent replies. */
+    /** Erases the orders at once. The unsent replies still leave, whoever is signed in by then. */
     suspend fun signOut() = perform {
-        val last = shift ?: runCatching { open() }.getOrNull()
-        last?.let { discards.note(it.unsent) } // This count remains if the app is killed while it sends.
+        open() // This queues every saved answer, or fails.
+        end(account::signOut)
+    }
+
+    /** Signs out, and erases the unsent replies too. If nobody is signed in, it erases those of all former users. */
+    suspend fun discard() = perform { end(account::discard) }
+
+    private suspend fun end(recordIntent: () -> Unit) {
         notifier.cancelAll()
-        account.erase() // After a kill from here on, the next start erases the rest.
-        last?.let { finish(it) }
-        eraseData()
-    }
-
-    /** Sends what it can, and counts the rest once the agent is closed. */
-    private suspend fun finish(last: Shift) {
-        runCatching { withTimeoutOrNull(SIGN_OUT_TIMEOUT) { if (last.agent.catchUp()) last.agent.leave() } }
+        outboxes.dismissFailures()
+        recordIntent() // After a kill from here on, the next start erases the rest.
         work?.cancel()
-        runCatching { last.agent.close(Duration.ZERO) }
-        discards.note(last.unsent)
+        runCatching { shift?.agent?.close(Duration.ZERO) }
+        eraseOrders()
+        outboxes.follow()
     }
 
-    private suspend fun eraseData() {
+    private suspend fun eraseOrders() {
         work?.cancelAndJoin()
         shift = null
-        content.value = Screen(discarded = discards.count())
+        content.value = Screen()
         notifier.cancelAll()
-        Agent.erase(stateFolder)
         OrderBook.erase(storage)
     }
 
@@ -134,17 +132,21 @@ class Courier(
         if (work?.isActive != true) {
             work?.join()
             val login = account.login()
-            if (login == null) eraseData() else start(login)
+            if (login == null) eraseOrders()
+            outboxes.follow()
+            login?.let { start(it) }
         }
         return shift?.apply { sendReplies() }
     }
 
-    private suspend fun start(login: Login) {
-        discards.note(0)
-        val book = OrderBook(storage)
+    private suspend fun openAgent(login: Login): Agent {
         val options = Options(secretKey = login.secretKey, clock = clock, suspended = true)
-        val agent = Agent.open(login.credential, stateFolder, options)
-        shift = Shift(agent, book, notifier).also { work = scope.launch { serve(it) } }
+        return Agent.open(login.credential, File(storage.folder, login.folder), options)
+    }
+
+    private suspend fun start(login: Login) {
+        val book = OrderBook(storage)
+        shift = Shift(openAgent(login), book, notifier).also { work = scope.launch { serve(it) } }
     }
 
     private suspend fun serve(shift: Shift) = shift.agent.use { agent ->

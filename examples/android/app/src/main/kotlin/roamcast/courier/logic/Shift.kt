@@ -22,9 +22,6 @@ class Shift(val agent: Agent, private val book: OrderBook, private val notifier:
         }
     }
 
-    /** The replies that no station has confirmed, including those that the agent could not queue. */
-    val unsent get() = agent.status.value.outbox + book.orders.value.count { it.needsReply }
-
     private suspend fun receiptOf(order: Order): ReceiptState? = when {
         order.needsReply -> ReceiptState.PENDING
         order.reply == null -> null

@@ -1,0 +1,119 @@
+package roamcast.courier.logic
+
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.Job
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.flow.MutableStateFlow
+import kotlinx.coroutines.flow.StateFlow
+import kotlinx.coroutines.flow.first
+import kotlinx.coroutines.flow.update
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.sync.Mutex
+import kotlinx.coroutines.sync.withLock
+import kotlinx.coroutines.withContext
+import kotlinx.coroutines.withTimeoutOrNull
+import roamcast.agent.Agent
+import roamcast.agent.ReceiptState
+import java.io.File
+import java.util.concurrent.ConcurrentHashMap
+import kotlin.time.Duration
+import kotlin.time.Duration.Companion.seconds
+
+/** The time for which a host whose outbox is empty tries to leave. */
+private val LEAVE_TIMEOUT = 8.seconds
+
+/** The replies that a signed-out user has left. [problem] is set if waiting for the network will not send them. */
+data class Outbox(val unsent: Int, val problem: String? = null)
+
+/**
+ * Sends the replies of the users who have signed out, without a time limit.
+ *
+ * Nobody reads the events of these agents, so they keep and acknowledge none. Hold [mutex] to call [follow].
+ */
+class Outboxes(
+    private val storage: Storage,
+    private val account: Account,
+    private val scope: CoroutineScope,
+    private val mutex: Mutex,
+    private val open: suspend (Login) -> Agent,
+) {
+    private val jobs = ConcurrentHashMap<String, Job>()
+    private val agents = ConcurrentHashMap<String, Agent>()
+    private val leaving = ConcurrentHashMap.newKeySet<String>()
+    private val outboxes = MutableStateFlow(emptyMap<String, Outbox>())
+
+    /** By the folder of its state, each outbox that is not empty or has failed. */
+    val all: StateFlow<Map<String, Outbox>> = outboxes
+
+    /** Starts and stops agents to match the account, and erases each state that it no longer names. */
+    suspend fun follow() {
+        val due = account.signedOut().associateBy { it.folder }
+        for (folder in jobs.keys - due.keys - leaving) {
+            jobs.remove(folder)?.cancelAndJoin()
+            outboxes.update { it - folder }
+        }
+        val inUse = due.keys + leaving + setOfNotNull(account.login()?.folder)
+        for (name in storage.folder.list().orEmpty()) if (name.startsWith(STATE_PREFIX) && name !in inUse) erase(name)
+        for ((folder, login) in due) {
+            if (jobs[folder]?.isActive == true) continue
+            outboxes.update { it + (folder to Outbox(it[folder]?.unsent ?: 0)) }
+            jobs[folder] = scope.launch {
+                runCatching { send(login) }.onFailure { error ->
+                    ensureActive()
+                    outboxes.update { it + (folder to Outbox(it[folder]?.unsent ?: 0, "${error.message}")) }
+                }
+            }
+        }
+    }
+
+    /** Waits until each outbox is sent or has a problem. Returns false if [timeout] passes first. */
+    suspend fun await(timeout: Duration): Boolean {
+        networkChanged() // A connection may have died while the phone slept.
+        return withTimeoutOrNull(timeout) { outboxes.first { all -> all.values.all { it.problem != null } } } != null
+    }
+
+    /** Drops the reports on hosts that have ended. */
+    fun dismissFailures() = outboxes.update { all -> all.filterKeys(jobs::containsKey) }
+
+    fun networkChanged() = agents.values.forEach(Agent::networkChanged)
+
+    private suspend fun send(login: Login) {
+        val agent = open(login)
+        agents[login.folder] = agent
+        val failed = try {
+            val replies = agent.receipts().filter { it.state == ReceiptState.PENDING }
+            agent.resume()
+            agent.status.first { status ->
+                // Anybody on the path can forge a refusal, so it erases nothing.
+                val problem = status.problem.takeIf { status.keyRefused || status.ended != null }
+                outboxes.update { it + (login.folder to Outbox(status.outbox, problem)) }
+                status.failure?.let { throw it }
+                status.outbox == 0
+            }
+            // Until this write, the same user can sign in again and keep the host.
+            mutex.withLock {
+                account.forget(login)
+                leaving += login.folder
+            }
+            runCatching { withTimeoutOrNull(LEAVE_TIMEOUT) { agent.leave() } }
+            replies.filter { it.state != ReceiptState.STORED }
+        } finally {
+            agents -= login.folder
+            withContext(NonCancellable) { runCatching { agent.close(Duration.ZERO) } }
+        }
+        mutex.withLock {
+            leaving -= login.folder
+            jobs -= login.folder
+            erase(login.folder)
+        }
+        val failure = failed.firstOrNull()?.let { Outbox(failed.size, "${it.state.name.lowercase()} ${it.reason}") }
+        outboxes.update { if (failure == null) it - login.folder else it + (login.folder to failure) }
+    }
+
+    private suspend fun erase(folder: String) = File(storage.folder, folder).let {
+        Agent.erase(it)
+        it.deleteRecursively()
+    }
+}
