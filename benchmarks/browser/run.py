@@ -63,7 +63,7 @@ def _sign_in_to_rooms(page: Page, url: str, db: Connection) -> tuple[str, str]:
     page.get_by_text("This room was created").wait_for()
     query = "SELECT host FROM chat.devices JOIN chat.members USING (account) WHERE room = %s"
     [(host,)] = db.execute(query, [name])
-    return str(host), page.url
+    return str(host), f"{url}#room={name}"
 
 
 def _sign_in_to_baseline(page: Page, baseline: Baseline) -> tuple[str, str]:

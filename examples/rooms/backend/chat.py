@@ -7,6 +7,7 @@ import json
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
+from unicodedata import normalize
 
 from psycopg import Connection
 from psycopg.rows import dict_row
@@ -30,6 +31,7 @@ KILOBYTE_COST = timedelta(milliseconds=10)
 # A typing notice is worth less than a line. It is left out if it is old, or if it could use up the account's allowance.
 TYPING_AGE_MAX = timedelta(seconds=3)
 TYPING_DEBT_MAX = DEBT_MAX / 4
+TYPING_DEADLINE_S = 0.5  # the stations' default `live-delta`, which caps every deadline
 
 
 class Refused(Exception):
@@ -79,8 +81,10 @@ def spend(db: Connection[Any], account: str, cost: timedelta) -> None:
 def say(request: Request, room: str, text: str) -> None:
     """Add a line to a room, and send it to the devices of all members, including the author's."""
     db = request.db
-    if not text.strip() or "\0" in text or len(text) > TEXT_MAX:
+    if not text.strip() or len(text) > TEXT_MAX:
         raise Refused(f"A line has 1 to {TEXT_MAX:,} characters.")
+    if "\0" in text:
+        raise Refused("A line cannot contain a null character.")
     enter(request, room)
     db.execute(
         "INSERT INTO chat.lines (room, author, text, request, time) VALUES (%s, %s, %s, %s, %s)",
@@ -97,24 +101,23 @@ def show_typing(request: Request, room: str) -> None:
     for (name,) in db.execute(query, [request.account, TYPING_DEBT_MAX, request.time, TYPING_AGE_MAX]).fetchall():
         own = hosts_of(db, request.account)
         hosts = [host for host in hosts_in(db, room) if host not in own]
-        send(
-            db, encode({"type": "typing", "room": room, "author": request.account, "name": name}), to=hosts, deadline=2
-        )
+        notice = encode({"type": "typing", "room": room, "author": request.account, "name": name})
+        send(db, notice, to=hosts, deadline=TYPING_DEADLINE_S)
         spend(db, request.account, len(hosts) * KILOBYTE_COST)
 
 
 def history(request: Request, room: str, before: int | None) -> None:
-    """Send one page of a room's lines, as one message."""
+    """Send one page of a room's lines, as one message. It repeats the line `before`, whose predecessor may be gone."""
     enter(request, room)
-    lines = newest_lines(request.db, room, PAGE_LINES, before)
-    while len(encode(lines)) > PAGE_BYTES:
-        lines = lines[: len(lines) // 2]
+    lines = newest_lines(request.db, room, PAGE_LINES + 1, before)
+    while len(encode(lines)) > PAGE_BYTES and len(lines) > 2:
+        lines = lines[: (len(lines) + 1) // 2]
     request.answer([request.host], {"type": "lines", "room": room, "lines": lines})
 
 
 def join(request: Request, room: str) -> None:
     """Make the account a member of a room, which is created if it is new."""
-    db = request.db
+    db, room = request.db, room_name_of(room)
     if not is_name(room):
         raise Refused(f"A room's name has 1 to {NAME_MAX} visible characters.")
     if room not in (rooms := rooms_of(db, request.account)):
@@ -145,12 +148,22 @@ def send_rooms(request: Request, hosts: list[str]) -> None:
     request.answer(hosts, {"type": "rooms", "rooms": rooms_of(request.db, request.account)})
 
 
-def update_next_outdated_room(db: Connection[Any]) -> None:
-    """Make the devices in one room forget their copies of its lines, because some were deleted."""
-    query = "DELETE FROM chat.outdated_rooms WHERE room = (SELECT min(room) FROM chat.outdated_rooms) RETURNING room"
-    for (room,) in db.execute(query).fetchall():
-        lock(db, room)
-        send(db, encode({"type": "forget", "room": room}), to=hosts_in(db, room))
+def erase_next_author(db: Connection[Any]) -> None:
+    """Erase the copies of a deleted account's lines in one room: those in the outbox, and those on the devices."""
+    query = """
+        DELETE FROM chat.deleted_authors WHERE (room, author) = (SELECT * FROM chat.deleted_authors LIMIT 1)
+        RETURNING room, author"""
+    for room, author in db.execute(query).fetchall():
+        lock(db, room)  # a worker that has read the lines before their deletion has committed by now
+        # `roamcast.erase` leaves the rows for other hosts. No text can contain this mark, because JSON escapes quotes.
+        mark = encode({"author": author}).strip(b"{}")
+        db.execute("DELETE FROM roamcast.outbox WHERE position(%s IN body) > 0", [mark])
+        send(db, encode({"type": "account-deleted", "room": room, "user": author}), to=hosts_in(db, room))
+
+
+def room_name_of(text: str) -> str:
+    """Return the one form of a room's name, however a keyboard has composed its letters."""
+    return " ".join(normalize("NFKC", normalize("NFKC", text).lower()).split())
 
 
 def is_name(text: str) -> bool:
@@ -176,14 +189,14 @@ def enter(request: Request, room: str) -> None:
     lock(request.db, room)
 
 
-def newest_lines(db: Connection[Any], room: str, count: int, before: int | None = None) -> list[dict[str, Any]]:
-    """Return lines, newest first. Each names the one before it, so that a device can tell which ones it lacks."""
+def newest_lines(db: Connection[Any], room: str, count: int, last: int | None = None) -> list[dict[str, Any]]:
+    """Return lines up to `last`, newest first. Each names the one before it, so a device can tell what it lacks."""
     query = """
         SELECT line.id, line.author, name, text, request, date_part('epoch', time) * 1000 AS time,
             (SELECT max(id) FROM chat.lines WHERE room = line.room AND id < line.id) AS previous
         FROM chat.lines AS line LEFT JOIN chat.accounts ON accounts.id = line.author
-        WHERE room = %s AND line.id < %s ORDER BY line.id DESC LIMIT %s"""
-    return db.cursor(row_factory=dict_row).execute(query, [room, before or 2**63 - 1, count]).fetchall()
+        WHERE room = %s AND line.id <= %s ORDER BY line.id DESC LIMIT %s"""
+    return db.cursor(row_factory=dict_row).execute(query, [room, last or 2**63 - 1, count]).fetchall()
 
 
 def rooms_of(db: Connection[Any], account: str) -> list[str]:

@@ -4,7 +4,7 @@ import json
 import logging
 import os
 import threading
-from typing import Any
+from typing import Any, LiteralString
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -15,8 +15,15 @@ import psycopg
 SWEEP_S = 1
 TIMEOUT_S = 15
 
-SIGN_OUT = "UPDATE chat.devices SET token_hash = NULL, is_reachable = false, seen_at = now(), due = 'revoke'"
-"""The statement that signs devices out, without its condition."""
+
+def sign_out(db: psycopg.Connection[Any], reason: str, condition: LiteralString, *values: object) -> None:
+    """End the logins that meet an SQL condition, and have their hosts revoked. `reason` is for the user."""
+    db.execute(
+        f"""UPDATE chat.devices
+        SET token_hash = NULL, is_reachable = false, seen_at = now(), due = 'revoke', reason = %s
+        WHERE token_hash NOTNULL AND {condition}""",
+        [reason, *values],
+    )
 
 
 def call(path: str, **fields: object) -> Any:
@@ -46,7 +53,7 @@ def run_janitor(stopped: threading.Event) -> None:
                 attempts.forget_old(db)
                 drop_absent_devices(db)
                 with db.transaction():  # one room a second, so that deleting an account causes no burst
-                    chat.update_next_outdated_room(db)
+                    chat.erase_next_author(db)
                 while end_next_host(db):
                     pass
         except (psycopg.Error, OSError) as error:
@@ -80,7 +87,7 @@ def drop_absent_devices(db: psycopg.Connection[Any]) -> None:
         UPDATE chat.devices SET is_reachable = false FROM roamcast.outbox
         WHERE is_reachable AND recipient = host AND state = 'refused' AND created_at > seen_at
             AND done_at > now() - interval '10 seconds'""")
-    db.execute(f"{SIGN_OUT} WHERE token_hash NOTNULL AND seen_at < now() - interval '180 days'")
+    sign_out(db, "This device was signed out after 180 days without use.", "seen_at < now() - interval '180 days'")
     db.execute("""
         DELETE FROM chat.devices WHERE token_hash ISNULL AND due ISNULL AND seen_at < now() - interval '31 days'
             AND NOT EXISTS (SELECT FROM roamcast.inbox WHERE sender = host AND state = 'waiting')""")

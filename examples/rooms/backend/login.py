@@ -27,6 +27,9 @@ HERE = Path(__file__).resolve().parent
 DEVICES_MAX = 5
 SIGN_INS_PER_DAY = 50
 PASSWORD_MIN = 8
+FIELD_MAX = 200
+DELETED = "Your account has been deleted."
+DISPLACED = f"You were signed out here, because your account is in use on {DEVICES_MAX} other devices."
 ENROLMENT_COST = timedelta(seconds=2)
 """An enrolment changes the configuration of every station, so it counts as ten requests."""
 RELAY = urlsplit(os.environ["ROAMCAST_RELAY"])
@@ -34,7 +37,7 @@ POLICY = f"default-src 'self'; connect-src 'self' {RELAY.scheme}://{RELAY.hostna
 """Any script in the page could read the device's key, so none from elsewhere may run. An open page must
 outlast a change of the relay's port."""
 
-Field = Annotated[str, Body(embed=True, max_length=200, pattern=r"^[^\x00]*$")]
+Field = Annotated[str, Body(embed=True, max_length=FIELD_MAX, pattern=r"^[^\x00]*$")]
 Authorization = Annotated[str, Header()]
 
 
@@ -60,9 +63,11 @@ app = FastAPI(lifespan=lifespan, openapi_url=None)
 @app.post("/api/sign-up")
 def sign_up(name: Field, password: Field, request: Request) -> dict[str, str]:
     """Create an account, and sign in."""
-    name, salt = name.strip(), secrets.token_bytes(16)
+    name, salt = unicodedata.normalize("NFC", name.strip()), secrets.token_bytes(16)
     if not chat.is_name(name):
         raise HTTPException(400, f"A name has 1 to {chat.NAME_MAX} visible characters.")
+    if "  " in folded(name):  # a page shows them as one
+        raise HTTPException(400, "A name has no two spaces in a row.")
     if len(password) < PASSWORD_MIN:
         raise HTTPException(400, f"A password has at least {PASSWORD_MIN} characters.")
     query = (
@@ -105,17 +110,21 @@ def enrol(public_key: Field, authorization: Authorization = "") -> str:
 
 
 @app.post("/api/check")
-def check(authorization: Authorization = "") -> None:
-    """Answer 401 if the device has been signed out."""
+def check(id: Field) -> dict[str, object] | None:
+    """Say why a login has ended, and whether the device is to discard its unsent lines. Answer null if it has not."""
     with transaction() as db:
-        device_of(db, authorization)
+        query = "SELECT token_hash NOTNULL, account ISNULL, reason FROM chat.devices WHERE id = %s"
+        is_valid, is_deleted, reason = db.execute(query, [id]).fetchone() or (False, False, None)
+    if is_valid:
+        return None
+    return {"reason": DELETED if is_deleted else reason or "The server has ended your sign-in.", "discard": is_deleted}
 
 
 @app.post("/api/sign-out")
 def sign_out(id: Field) -> None:
-    """End a sign-in, and have its host revoked. The device has erased its token by now, and keeps only this secret."""
+    """End a login, and have its host revoked. The device asks once its last line has left, with this secret alone."""
     with transaction() as db:
-        db.execute(f"{hosts.SIGN_OUT} WHERE id = %s AND token_hash NOTNULL", [id])
+        hosts.sign_out(db, "This device was signed out.", "id = %s", id)
 
 
 @app.post("/api/delete-account")
@@ -128,20 +137,21 @@ def delete_account(request: Request, password: Field = "", authorization: Author
         if not account_with(db, name, password, request):
             raise HTTPException(403, "The password is wrong.")
         db.execute("SELECT FROM chat.accounts WHERE id = %s FOR UPDATE", [account])
-        db.execute(f"{hosts.SIGN_OUT} WHERE account = %s", [account])
+        hosts.sign_out(db, DELETED, "account = %s", account)
         db.execute("UPDATE chat.devices SET due = 'erase' WHERE account = %s", [account])
-        # Deleting the account deletes its lines. The janitor then tells the other members.
-        rooms = "SELECT DISTINCT room FROM chat.lines WHERE author = %s ORDER BY room"
-        db.execute(
-            f"INSERT INTO chat.outdated_rooms {rooms} ON CONFLICT (room) DO UPDATE SET room = excluded.room", [account]
-        )
+        # Deleting the account deletes its lines. The janitor then erases their copies.
+        rooms = "SELECT DISTINCT room, author FROM chat.lines WHERE author = %s"
+        db.execute(f"INSERT INTO chat.deleted_authors {rooms}", [account])
         db.execute("DELETE FROM chat.accounts WHERE id = %s", [account])
 
 
 @app.exception_handler(RequestValidationError)
-def refuse_invalid(_request: Request, _error: RequestValidationError) -> Response:
-    """Answer without the request's content, which may be a password."""
-    return JSONResponse({"detail": "A field is missing, too long, or not text."}, 422)
+def refuse_invalid(_request: Request, error: RequestValidationError) -> Response:
+    """Name the field, but do not repeat its content, which may be a password."""
+    first = error.errors()[0]
+    field = first["loc"][-1] if isinstance(first["loc"][-1], str) else "body"
+    faults = {"missing": "is missing", "string_too_long": f"has more than {FIELD_MAX} characters"}
+    return JSONResponse({"detail": f"The {field} {faults.get(first['type'], 'is not valid')}."}, 422)
 
 
 @app.exception_handler(attempts.TooMany)
@@ -185,11 +195,8 @@ def add_device(db: psycopg.Connection[Any], account: str, name: str) -> dict[str
     recent = "SELECT FROM chat.devices WHERE account = %s AND seen_at > now() - interval '1 day'"
     if db.execute(recent, [account]).rowcount >= SIGN_INS_PER_DAY:
         raise HTTPException(429, "This account has signed in too often. Try again tomorrow.")
-    db.execute(
-        f"""{hosts.SIGN_OUT} WHERE id IN (
-            SELECT id FROM chat.devices WHERE account = %s AND token_hash NOTNULL ORDER BY seen_at DESC OFFSET %s)""",
-        [account, DEVICES_MAX - 1],
-    )
+    surplus = "SELECT id FROM chat.devices WHERE account = %s AND token_hash NOTNULL ORDER BY seen_at DESC OFFSET %s"
+    hosts.sign_out(db, DISPLACED, f"id IN ({surplus})", account, DEVICES_MAX - 1)
     id, token = secrets.token_hex(16), secrets.token_hex(32)
     # The host's name stays in logs, so it says nothing of the user.
     host = os.environ["ROAMCAST_HOST_PREFIX"] + secrets.token_hex(12)

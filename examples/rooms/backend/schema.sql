@@ -21,7 +21,8 @@ CREATE TABLE IF NOT EXISTS chat.attempts (
 CREATE INDEX IF NOT EXISTS attempts_forgotten_at ON chat.attempts (forgotten_at);
 
 -- Each sign-in is a device, with a host of its own. The row outlasts the sign-out, because lines that the device has
--- sent before can still be waiting for a worker.
+-- sent before can still be waiting for a worker. A sign-in that finds its user's unsent lines on the device takes
+-- over their host, which stays in the earlier row.
 CREATE TABLE IF NOT EXISTS chat.devices (
     id text PRIMARY KEY,
     host text NOT NULL UNIQUE,
@@ -31,13 +32,14 @@ CREATE TABLE IF NOT EXISTS chat.devices (
     seen_at timestamptz NOT NULL DEFAULT now(),
     due text CHECK (due IN ('revoke', 'erase'))  -- what the janitor has yet to do with the host
 );
+ALTER TABLE chat.devices ADD COLUMN IF NOT EXISTS reason text;  -- why it was signed out, in words for its user
 CREATE INDEX IF NOT EXISTS devices_account ON chat.devices (account);
 CREATE INDEX IF NOT EXISTS devices_due ON chat.devices (due) WHERE due IS NOT NULL;
 
 CREATE TABLE IF NOT EXISTS chat.rooms (name text PRIMARY KEY);
 
--- The rooms whose members have yet to hear that lines were deleted.
-CREATE TABLE IF NOT EXISTS chat.outdated_rooms (room text PRIMARY KEY REFERENCES chat.rooms);
+-- The rooms whose members have yet to hear that an author's account was deleted.
+CREATE TABLE IF NOT EXISTS chat.deleted_authors (room text REFERENCES chat.rooms, author text, PRIMARY KEY (room, author));
 
 CREATE TABLE IF NOT EXISTS chat.members (
     room text REFERENCES chat.rooms,

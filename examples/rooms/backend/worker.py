@@ -21,7 +21,7 @@ def handle(db: Connection[Any], row: InboxRow) -> None:
     room, before = row.headers.get("room", ""), row.headers.get("before", "")
     try:
         chat.admit(db, account, request.time)
-        mark_reachable(request)
+        mark_reachable(request, row.headers.get("login"))
         match row.headers.get("type"):
             case "say":
                 chat.say(request, room, row.body.decode(errors="replace"))
@@ -50,10 +50,14 @@ def account_of(db: Connection[Any], host: str) -> str | None:
     return found[0] if found else None
 
 
-def mark_reachable(request: chat.Request) -> None:
+def mark_reachable(request: chat.Request, login: str | None) -> None:
     """Send to this device from now on. If it was left out until now, its copies of lines may be outdated."""
     db, host = request.db, request.host
-    db.execute("UPDATE chat.devices SET seen_at = now() WHERE host = %s AND token_hash NOTNULL", [host])
+    # A login that has taken over the host of an earlier one is in use too.
+    query = (
+        "UPDATE chat.devices SET seen_at = now() WHERE account = %s AND (host = %s OR id = %s) AND token_hash NOTNULL"
+    )
+    db.execute(query, [request.account, host, login])
     query = "UPDATE chat.devices SET is_reachable = true WHERE host = %s AND NOT is_reachable AND token_hash NOTNULL"
     if db.execute(query, [host]).rowcount:
         send(db, chat.encode({"type": "forget", "room": None}), to=host)

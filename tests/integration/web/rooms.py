@@ -26,7 +26,8 @@ from tests.support.waiting import TIMEOUT_S
 from tests.typescript import built
 
 PASSWORD = "correct horse"
-TOO_LONG = "A line has 1 to 2,000 characters."
+REFUSED = {"a null \0 character": "A line cannot contain a null character."}
+"""A line that only the backend refuses, with its reason."""
 NUMBERS = itertools.count()
 STORED = """(async () => {
   const result = (request) => new Promise((resolve) => { request.onsuccess = () => resolve(request.result) });
@@ -136,6 +137,8 @@ class App:
 
     def __init__(self, browser: Chromium | Firefox, origin: str, room: str = "") -> None:
         self.tab = browser.open(f"{origin}/#room={room}" if room else origin)
+        if isinstance(browser, Chromium):
+            self.tab.call("Emulation.setDeviceMetricsOverride", width=360, height=700, deviceScaleFactor=1, mobile=True)
 
     def fill(self, selector: str, text: str) -> None:
         self.tab.expect(f"!!document.querySelector({selector!r})")
@@ -164,8 +167,12 @@ class App:
     def join(self, room: str) -> App:
         self.fill("[aria-label='Room name']", room)
         self.click("Join")
-        self.tab.expect("document.querySelector('header button').textContent", "Leave")
+        self.tab.expect("document.querySelector('header > :last-child').textContent", "Leave")
         return self
+
+    def open(self, room: str) -> None:
+        """Follow a link to a room."""
+        self.tab.run(f"location.hash = 'room={room}'")
 
     def say(self, *texts: str) -> None:
         for text in texts:
@@ -177,7 +184,8 @@ class App:
         self.tab.expect("document.querySelector('.composer input').value", text)
 
     def sign_out(self) -> None:
-        self.tab.run("location.hash = ''")
+        self.tab.expect("!!document.querySelector('header')")
+        self.tab.run("document.querySelector('.back')?.click()")
         self.click("Sign out")
 
     def has_status(self, text: str) -> None:
@@ -193,9 +201,9 @@ class App:
         self.tab.expect(script, [*([text, False] for text in texts), *map(list, (unsent or {}).items())])
 
     def shows_sign_in(self, notice: str = "") -> None:
-        self.tab.expect("!!document.querySelector('.sign-in')")
-        shown = self.tab.run("document.querySelector('.notice')?.textContent ?? ''")
-        assert shown.startswith(notice) and bool(shown) == bool(notice), shown
+        """Wait for the sign-in screen, with a notice that starts with this text, or else with none."""
+        shown = "document.querySelector('.sign-in') && (document.querySelector('.notice')?.textContent ?? '')"
+        self.tab.expect(f"({shown}).slice(0, {len(notice) or 'undefined'})", notice)
 
     def reload(self) -> None:
         self.tab.run("window.isOld = true; location.reload()")
@@ -238,6 +246,7 @@ class Device:
         while True:
             event = self.agent.receive(TIMEOUT_S)
             assert event is not None, f"no event of the types {types}"
+            event.ack()
             if isinstance(event, Message) and (content := json.loads(event.body))["type"] in types:
                 return content
 

@@ -14,7 +14,7 @@ import httpx
 import pytest
 
 from roamcast.mh_agent import generate_keys
-from tests.integration.web.rooms import PASSWORD, TOO_LONG, App, Device, run_rooms, unique
+from tests.integration.web.rooms import PASSWORD, REFUSED, App, Device, run_rooms, unique
 from tests.support.devtools import open_chromium
 from tests.support.programs import Example
 from tests.support.tools import run_tool
@@ -50,10 +50,10 @@ def test_two_users_see_every_line_in_three_tabs_offline_and_through_killed_worke
 
     link.refuse()
     link.cut()
-    second.say("in a tunnel", "x" * 2001)
+    second.say("in a tunnel", *REFUSED)
     third.reload()
     for app in (first, second, third):
-        app.shows(said, {"in a tunnel": "Waiting to send", "x" * 2001: "Waiting to send"})
+        app.shows(said, dict.fromkeys(["in a tunnel", *REFUSED], "Waiting to send"))
     first.tab.kill()
 
     with rooms.connect() as db:  # a worker stops at this lock, after its first writes
@@ -61,21 +61,21 @@ def test_two_users_see_every_line_in_three_tabs_offline_and_through_killed_worke
         link.heal()
         for app in (second, third, bob):
             app.tab.run("dispatchEvent(new Event('online'))")
-        third.shows(said, {"in a tunnel": "Sending…", "x" * 2001: "Sending…"})
+        third.shows(said, dict.fromkeys(["in a tunnel", *REFUSED], "Sending…"))
         until(lambda: rooms.sql("SELECT FROM pg_locks WHERE NOT granted"), "a worker waits for the room")
         rooms.kill_workers()
     said.append("in a tunnel")
     bob.shows(said)
     second.reload()
     for app in (second, third):
-        app.shows(said, {"x" * 2001: TOO_LONG})
+        app.shows(said, REFUSED)
     third.click("Discard")
     second.shows(said)
     assert rooms.texts_in(room) == said
 
 
 @pytest.mark.full
-def test_a_browser_that_is_killed_during_a_sign_out_on_a_silent_link_leaves_nothing(rooms, browser, link, device):
+def test_a_browser_that_is_killed_during_a_sign_out_on_a_silent_link_still_sends_its_line(rooms, browser, link, device):
     ada, room, origin = unique("Ada"), unique("room"), rooms.new_origin()
     with browser() as chromium:
         app = App(chromium, origin).enter(ada).join(room)
@@ -88,22 +88,20 @@ def test_a_browser_that_is_killed_during_a_sign_out_on_a_silent_link_leaves_noth
         traces = ["private history", "private draft", "secretKey", "token", host, ada]
         assert all(trace in app.stored() for trace in traces)
         app.sign_out()
-        app.tab.expect("document.body.textContent.trim()", "Signing out…")
+        app.tab.expect("!document.querySelector('header')")
         chromium.kill()
     link.cut()
     link.heal()
     device(unique("Bob")).join(room).send("say", room, "after the sign-out").wait(60)
     assert not rooms.host(host).revoked
-    bytes_sent = link.bytes_up
 
     with browser() as chromium:
         app = App(chromium, origin)
-        app.shows_sign_in("1 message was still unsent")
-        assert [trace for trace in [*traces, "after the sign-out"] if trace in app.stored()] == []
-        assert link.bytes_up == bytes_sent
+        app.shows_sign_in()
         until(lambda: rooms.host(host).revoked, "the host is revoked")
+        assert [trace for trace in [*traces, "after the sign-out"] if trace in app.stored()] == []
         app.enter(unique("Eve")).join(room)
-        app.shows(["private history", "after the sign-out"])
+        app.shows(["private history", "after the sign-out", "private draft"])
 
 
 def test_a_sign_out_delivers_the_queue_although_the_workers_are_behind_and_a_tab_is_frozen(rooms, chromium, link):
@@ -120,12 +118,14 @@ def test_a_sign_out_delivers_the_queue_although_the_workers_are_behind_and_a_tab
         db.execute("SELECT FROM chat.rooms WHERE name = %s FOR UPDATE", [room])
         link.heal()
         app.sign_out()
-        app.shows_sign_in(notice := "70 messages were still unsent")  # the backend has confirmed none of them
+        waiting = "SELECT FROM roamcast.inbox WHERE sender = %s AND body <> ''"
+        until(lambda: len(rooms.sql(waiting, host)) == 70, "all lines are in the inbox")
+        app.shows_sign_in()
     until(lambda: rooms.host(host).revoked, "the host is revoked")
     until(lambda: rooms.texts_in(room) == said, "all lines are in the room")
-    other.shows_sign_in(notice)
+    other.shows_sign_in()
     frozen.tab.thaw()
-    frozen.shows_sign_in(notice)
+    frozen.shows_sign_in()
     assert rooms.hosts_of(ada) == [host] and "line" not in app.stored()
 
 
@@ -170,7 +170,7 @@ def test_a_killed_browser_sends_its_lines_once_and_catches_up_in_batches(rooms, 
         app.shows([], {"still here?": "You are not in this room."})
         assert "missed" not in app.stored()
         app.click("Join")
-        app.tab.expect("document.querySelector('header button').textContent", "Leave")
+        app.tab.expect("document.querySelector('header > :last-child').textContent", "Leave")
         app.tab.run("for (const _ of 'ab') document.querySelector('.failed button').click()")  # try again, twice
         app.say("last")
         app.shows([*said, "from the tablet", "still here?", "last"][-50:])
@@ -194,7 +194,7 @@ def test_deleting_an_account_erases_its_lines_and_devices_everywhere(rooms, chro
     phone.fill("dialog [name=password]", PASSWORD)
     phone.click("Delete for good")
     for app in (phone, tablet):
-        app.shows_sign_in()
+        app.shows_sign_in("Your account has been deleted.")
         assert "regretted" not in app.stored()
     bob.shows(["before", "after"])
     assert "regretted" not in bob.stored()
@@ -215,6 +215,7 @@ def test_a_flooding_user_is_refused_and_makes_the_backend_send_little(rooms, chr
     )
     for type, body, headers in [
         ("say", b"\xff\0", {}),
+        ("say", "x" * 2001, {}),
         ("say", "intruding", {"room": quiet}),
         ("history", "", {"room": quiet}),
         ("history", "", {"before": "9" * 500}),
@@ -231,7 +232,8 @@ def test_a_flooding_user_is_refused_and_makes_the_backend_send_little(rooms, chr
     app.shows(["unhindered"])
     while "too fast" not in (reason := eve.next("refused")["reason"]):
         assert reason in (
-            TOO_LONG,
+            "A line has 1 to 2,000 characters.",
+            *REFUSED.values(),
             "You are not in this room.",
             NO_NAME,
             "The server does not know this kind of request.",
@@ -279,7 +281,7 @@ def test_devices_that_have_left_are_removed(rooms, device):
     for _ in range(5):
         rooms.http.post("sign-in", json={"name": ada, "password": PASSWORD}).raise_for_status()
     until(lambda: rooms.host(phone.agent.name).revoked, "the oldest of six devices is revoked")
-    assert rooms.http.post("check", headers=phone.headers).status_code == 401
+    assert "in use on 5 other devices" in rooms.http.post("check", json={"id": phone.login["id"]}).json()["reason"]
 
 
 def test_the_login_service_refuses_bad_requests(rooms, device):
@@ -293,6 +295,7 @@ def test_the_login_service_refuses_bad_requests(rooms, device):
         f" {name.upper()} ": 409,
         "": 400,
         "a\nb": 400,
+        "a  b": 400,
         "x" * 41: 400,
         "\0": 422,
         "\ud800": 422,
@@ -302,7 +305,7 @@ def test_the_login_service_refuses_bad_requests(rooms, device):
         assert status("sign-up", {"name": joined, "password": PASSWORD}).status_code == code, ascii(joined)
     assert status("sign-up", {"name": unique("Bob"), "password": "short"}).status_code == 400
     assert status("sign-in", {"name": name, "password": "wrong"}).status_code == 403
-    for path in ("enrol", "check", "delete-account"):
+    for path in ("enrol", "delete-account"):
         for token in ("", "Bearer", f"Bearer {ada.login['id']}"):
             assert status(path, key, Authorization=token).status_code == 401
     assert status("enrol", {"public_key": "short"}, **ada.headers).status_code == 400
@@ -382,9 +385,10 @@ def test_a_token_deletes_an_account_only_with_its_own_password(rooms):
     token = {"Authorization": f"Bearer {ada['token']}"}
     for fields in ({}, {"password": ""}, eve):
         assert rooms.http.post("delete-account", json=fields, headers=token).status_code == 403
-    assert rooms.http.post("check", headers=token).status_code == 200
+    assert rooms.http.post("check", json={"id": ada["id"]}).json() is None
     assert rooms.http.post("delete-account", json={"password": PASSWORD}, headers=token).status_code == 200
     assert rooms.sql("SELECT FROM chat.accounts WHERE id = %s", ada["user"]) == []
+    assert rooms.http.post("check", json={"id": ada["id"]}).json()["discard"]
 
 
 def test_a_push_saves_the_waiting_lines_without_a_tab_and_a_sign_out_closes_its_notification(rooms, chromium, device):
@@ -439,7 +443,7 @@ def test_a_restart_keeps_everything_and_a_fresh_start_signs_the_browser_out(tmp_
         rooms.example.close()
         shutil.rmtree(rooms.home / "data")
         rooms.start()
-        app.shows_sign_in()
+        app.shows_sign_in("The server has ended your sign-in.")
         app.enter("Ada")
         rooms.stop()
 

@@ -43,6 +43,7 @@ def field_after(tmp_path_factory):
     """A function that takes steps, separated by commas, and returns the state of the field."""
     folder = tmp_path_factory.mktemp("drafts")
     shutil.copy(PACKAGE.parents[1] / "examples/rooms/app/src/drafts.ts", folder)
+    (folder / "notices.js").write_text("export function addNotice() {}")
     (folder / "auth.js").write_text(BROWSER)
     (folder / "user.js").write_text(USER)
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.web.rooms import TOO_LONG, App, run_rooms
+from tests.integration.web.rooms import REFUSED, App, run_rooms
 from tests.support.firefox import open_firefox
 from tests.support.page import COUNT_PERSISTS
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 
@@ -45,15 +46,18 @@ def test_the_guides_steps_work_and_a_visitor_is_asked_for_no_permission(tmp_path
         for app in (second, bob, tablet):
             app.shows(said)
 
-        second.say("x" * 2001)
-        second.shows(said, {"x" * 2001: TOO_LONG})
+        second.say(*REFUSED)
+        second.shows(said, REFUSED)
         assert rooms.texts_in("general") == said
         rooms.stop()
-        second.say("never sent")
+        second.say("sent later")
         second.sign_out()
-        second.shows_sign_in("2 messages were still unsent")
-        assert [text for text in ("offline", "never sent", "secretKey") if text in second.stored()] == []
+        second.shows_sign_in("1 message will be sent")
+        assert "offline" not in second.stored()
         second.reload()
-        second.shows_sign_in("2 messages were still unsent")
+        second.shows_sign_in()
+        rooms.start()
+        bob.shows([*said, "sent later"])
+        until(lambda: not any(text in second.stored() for text in ("sent later", "secretKey")), "nothing is left")
         assert second.tab.run("persists") == 0
         assert firefox.uncaught_errors() == []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.web.rooms import TOO_LONG, App, unique
+from tests.integration.web.rooms import REFUSED, App, unique
 from tests.support.waiting import until
 
 SLOW_DATABASE = """{
@@ -90,15 +90,6 @@ def test_a_line_stays_in_the_field_until_the_device_has_saved_it(rooms, chromium
     assert rooms.texts_in(room) == ["early", "next"]
 
 
-def test_a_line_that_the_client_rejects_stays_in_the_field_with_the_reason(rooms, chromium):
-    app = App(chromium, rooms.new_origin()).enter(unique("Ada")).join(unique("room"))
-    app.fill("[aria-label=Message]", "x" * 300_000)
-    app.click("Send")
-    app.tab.expect("/bytes/.test(document.querySelector('.composer [role=alert]').textContent)")
-    assert app.tab.run(f"{FIELD}.value.length") == 300_000
-    app.shows([])
-
-
 def tap(app: App, selector: str) -> None:
     box = app.tab.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
     middle = {"x": box["x"] + box["width"] / 2, "y": box["y"] + box["height"] / 2}
@@ -111,7 +102,6 @@ def tap(app: App, selector: str) -> None:
 @pytest.mark.full
 def test_the_field_never_loses_the_focus_to_a_tap_on_send(rooms, chromium):
     app = App(chromium, rooms.new_origin()).enter(unique("Ada")).join(unique("room"))
-    app.tab.call("Emulation.setDeviceMetricsOverride", width=390, height=700, deviceScaleFactor=1, mobile=True)
     app.tab.call("Emulation.setTouchEmulationEnabled", enabled=True)
     tap(app, ".composer input")
     app.tab.expect(f"document.activeElement === {FIELD}")
@@ -134,7 +124,7 @@ def test_each_room_keeps_its_draft_until_a_sign_out_in_any_tab(rooms, chromium):
         app.fill("[aria-label=Message]", text)
         app.click("All rooms")
     for room, text in drafts.items():
-        app.tab.run(f"location.hash = 'room={room}'")
+        app.open(room)
         app.has_draft(text)
         app.reload()
         app.has_draft(text)
@@ -156,12 +146,14 @@ def test_each_room_keeps_its_draft_until_a_sign_out_in_any_tab(rooms, chromium):
 def test_a_deleted_draft_is_reported_unless_the_user_has_agreed(rooms, chromium):
     ada, room = unique("Ada"), unique("room")
     app = App(chromium, rooms.new_origin()).enter(ada).join(room)
+    app.say(*REFUSED)
+    app.shows([], REFUSED)
     app.fill("[aria-label=Message]", "private")
     [key] = app.tab.run("Object.keys(sessionStorage)")
     rooms.http.post("sign-out", json={"id": key.split("/")[1]}).raise_for_status()
-    app.shows_sign_in(LOST_DRAFT)
+    app.shows_sign_in(f"This device was signed out.The messages that the server had refused were deleted.{LOST_DRAFT}")
     app.reload()
-    app.shows_sign_in(LOST_DRAFT)
+    app.shows_sign_in()
     assert "private" not in app.tab.run("JSON.stringify(sessionStorage)")
 
     app.enter(ada, "Sign in").has_draft("")
@@ -169,24 +161,3 @@ def test_a_deleted_draft_is_reported_unless_the_user_has_agreed(rooms, chromium)
     app.sign_out()
     app.tab.expect("question", "You have typed text that is not sent. Signing out discards it.")
     app.shows_sign_in()
-
-
-@pytest.mark.parametrize("situation", ["online", "offline", "workers-behind"])
-def test_a_sign_out_reports_as_many_messages_as_were_listed(rooms, chromium, link, situation):
-    ada = unique("Ada")
-    app = App(chromium, rooms.new_origin()).enter(ada).join(unique("room"))
-    app.say("x" * 2001, "y" * 2001)
-    app.shows([], listed := dict.fromkeys(["x" * 2001, "y" * 2001], TOO_LONG))
-    with rooms.connect() as db:
-        db.execute("SELECT FROM chat.accounts WHERE name = %s FOR UPDATE", [ada])
-        if situation == "offline":
-            link.refuse()
-            link.cut()
-        if situation != "online":
-            app.say("last")
-            listed["last"] = "Waiting to send" if situation == "offline" else "Sending…"
-        app.shows([], listed)
-        app.click("All rooms")
-        app.tab.expect("document.querySelector('.badge').textContent", f"{len(listed)} unsent")
-        app.sign_out()
-        app.shows_sign_in(f"{len(listed)} messages were still unsent")

@@ -29,6 +29,7 @@ def notices_before_a_line(device):
     while True:
         event = device.agent.receive(TIMEOUT_S)
         assert event is not None, "no line"
+        event.ack()
         if isinstance(event, Live):
             names.append(json.loads(event.body)["name"])
         elif isinstance(event, Message) and json.loads(event.body)["type"] == "lines":
@@ -47,6 +48,7 @@ def test_other_members_see_who_is_typing_in_every_tab_until_it_stops(rooms, chro
     assert ada.tab.run(SHOWN) == ""
     bob.tab.expect(SHOWN, "")
     assert rooms.sql("SELECT FROM roamcast.outbox WHERE position('typing' IN encode(body, 'escape')) > 0") == []
+    assert "deadline-capped" not in rooms.example.output
 
 
 def test_a_stranger_cannot_type_in_a_room(rooms, device):

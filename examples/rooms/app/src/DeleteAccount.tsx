@@ -1,6 +1,8 @@
 import { type SubmitEvent, useRef, useState } from "react";
-import { contentOf, post } from "./api";
+import { contentOf, NoAnswer, post } from "./api";
 import { auth, type Login } from "./auth";
+import { showError } from "./errors";
+import { addNotice } from "./notices";
 
 /** A button, and a dialog that asks for the password. A device that is left signed in must not be enough. */
 export function DeleteAccount({ login }: { login: Login }) {
@@ -11,12 +13,17 @@ export function DeleteAccount({ login }: { login: Login }) {
   async function submit(event: SubmitEvent<HTMLFormElement>) {
     event.preventDefault();
     const password = new FormData(event.currentTarget).get("password");
+    setError("");
     setBusy(true);
     try {
       await contentOf(post("delete-account", { password }, { token: login.token }));
-      await auth.signOut({ timeout: 0 });
+      addNotice("Your account has been deleted.", login);
+      await (auth.status.login?.id === login.id ? auth.signOut({ discard: true }) : auth.discard(login.user));
     } catch (failure) {
-      setError((failure as Error).message);
+      const doubt = failure instanceof NoAnswer ? " The account may have been deleted all the same." : "";
+      const message = (failure as Error).message + doubt;
+      if (dialog.current?.open) setError(message);
+      else showError(new Error(message)); // the browser's Back button has left this screen
     } finally {
       setBusy(false);
     }
@@ -32,7 +39,7 @@ export function DeleteAccount({ login }: { login: Login }) {
       <button type="button" className="quiet danger" onClick={() => dialog.current?.showModal()}>
         Delete account
       </button>
-      <dialog ref={dialog} aria-label="Delete account" onClose={clear}>
+      <dialog ref={dialog} aria-label="Delete account" closedby={isBusy ? "none" : "closerequest"} onClose={clear}>
         <form className="credentials" onSubmit={submit}>
           <p>
             Delete the account <bdi>{login.name}</bdi> and all its lines? This cannot be undone.
@@ -47,9 +54,9 @@ export function DeleteAccount({ login }: { login: Login }) {
             </p>
           )}
           <button type="submit" disabled={isBusy}>
-            Delete for good
+            {isBusy ? "Deleting…" : "Delete for good"}
           </button>
-          <button type="button" className="quiet" onClick={() => dialog.current?.close()}>
+          <button type="button" className="quiet" disabled={isBusy} onClick={() => dialog.current?.close()}>
             Cancel
           </button>
         </form>

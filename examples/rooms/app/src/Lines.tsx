@@ -1,5 +1,6 @@
 import type { Client, UnsentMessage } from "roamcast/browser";
 import type { Login } from "./auth";
+import type { Draft } from "./drafts";
 import { showError } from "./errors";
 import { repeat } from "./requests";
 import { deleteRefusal, type Line, type Refusal } from "./store";
@@ -15,7 +16,7 @@ export function SavedLine({ line, before, isOwn }: { line: Line; before: Line | 
     <>
       {(!before || DAY.format(before.time) !== day) && <li className="hint">{day}</li>}
       <li className={isOwn ? "line own" : "line"}>
-        {!isOwn && line.author !== before?.author && <b>{line.name}</b>}
+        {!isOwn && line.author !== before?.author && <b dir="auto">{line.name}</b>}
         <p dir="auto">{line.text}</p>
         <small>{TIME.format(line.time)}</small>
       </li>
@@ -28,16 +29,22 @@ interface Props {
   client: Client;
   message: UnsentMessage;
   refusals: Refusal[] | undefined;
+  draft: Draft;
 }
 
 /** A request that is on its way, or that a station or the backend has refused. */
-export function UnsentLine({ login, client, message, refusals }: Props) {
+export function UnsentLine({ login, client, message, refusals, draft }: Props) {
   const { key, state, text, headers } = message;
   const { type } = headers;
   const failure = refusals?.find((refusal) => refusal.request === key.join("/"))?.reason ?? failureOf(message);
 
   async function discard() {
     if (await client.dismiss(key)) await deleteRefusal(login.id, key.join("/"));
+  }
+
+  async function edit() {
+    draft.edit(`${draft.state.text} ${text}`.trim());
+    await discard();
   }
 
   return (
@@ -53,6 +60,11 @@ export function UnsentLine({ login, client, message, refusals }: Props) {
           >
             Try again
           </button>
+          {type === "say" && (
+            <button type="button" className="quiet" onClick={() => edit().catch(showError)}>
+              Edit
+            </button>
+          )}
           <button type="button" className="quiet" onClick={() => discard().catch(showError)}>
             Discard
           </button>
@@ -64,5 +76,5 @@ export function UnsentLine({ login, client, message, refusals }: Props) {
 
 function failureOf({ state, reason }: UnsentMessage) {
   if (state === "pending" || state === "stored") return null;
-  return state === "unknown" ? "This may not have been sent." : `Not sent: ${reason || state}`;
+  return `${state === "unknown" ? "Perhaps not sent" : "Not sent"}: ${reason || state}`;
 }

@@ -6,8 +6,10 @@ import { DeleteAccount } from "./DeleteAccount";
 import { draftOf, hasDrafts, signOutAndDiscardDrafts } from "./drafts";
 import { showError } from "./errors";
 import { Header } from "./Header";
+import { checkRoomName, roomNameOf } from "./limits";
+import { show } from "./navigation";
 import { request } from "./requests";
-import { loadLines } from "./store";
+import { loadLines, loadRefusals } from "./store";
 
 interface Props {
   login: Login;
@@ -21,16 +23,16 @@ export function RoomList({ login, client, rooms }: Props) {
   const names = [...new Set([...(rooms ?? []), ...unsent.map(({ headers }) => headers.room)])];
 
   async function join(name: string) {
-    const room = name.replace(/^#\s*(?=.)/, "").toLowerCase();
-    if ([...room].length > 40) throw new Error("A room's name has at most 40 characters.");
+    const room = roomNameOf(name);
     await request(client, "join", room);
-    location.hash = hashOf(room);
+    show(login.user, room);
   }
 
   async function signOut() {
-    const hasText = await hasDrafts();
+    // Waiting lines outlast a sign-out, and are still sent. Drafts and the backend's refusals do not.
+    const [hasText, refusals] = await Promise.all([hasDrafts(), loadRefusals(login.id)]);
     const warnings = [
-      unsent.length && "Some messages have not arrived yet. Signing out may discard them.",
+      refusals.length && "The server has refused some of your messages. Signing out discards them.",
       hasText && "You have typed text that is not sent. Signing out discards it.",
     ].filter(Boolean);
     if (warnings.length && !confirm(warnings.join("\n"))) return;
@@ -62,7 +64,7 @@ export function RoomList({ login, client, rooms }: Props) {
         {rooms === null && <p className="hint">Loading your rooms…</p>}
         {rooms && <DeleteAccount login={login} />}
       </main>
-      <Composer label="Room name" action="Join" draft={draftOf(login.id)} onSubmit={join} />
+      <Composer label="Room name" action="Join" draft={draftOf(login.id)} check={checkRoomName} onSubmit={join} />
     </>
   );
 }
@@ -70,7 +72,7 @@ export function RoomList({ login, client, rooms }: Props) {
 function RoomLink({ login, client, room, unsent }: { login: Login; client: Client; room: string; unsent: number }) {
   const [last] = useSaved(client, () => loadLines(login.id, room, 1)) ?? [];
   return (
-    <a href={hashOf(room)}>
+    <button type="button" className="room" onClick={() => show(login.user, room)}>
       <span className="mark" aria-hidden>
         #
       </span>
@@ -79,10 +81,6 @@ function RoomLink({ login, client, room, unsent }: { login: Login; client: Clien
         <p>{last?.author ? `${last.name}: ${last.text}` : last ? "No lines yet" : "Open to read"}</p>
       </div>
       {unsent > 0 && <span className="badge">{unsent} unsent</span>}
-    </a>
+    </button>
   );
-}
-
-function hashOf(room: string) {
-  return `#${new URLSearchParams({ room })}`;
 }

@@ -1,22 +1,24 @@
 import { type SubmitEvent, useState } from "react";
-import { contentOf, post } from "./api";
+import { contentOf, NoAnswer, post } from "./api";
 import { auth, type Login } from "./auth";
-import { hasLostDraft } from "./drafts";
+import { Farewell } from "./Farewell";
 
-export function SignIn({ discarded }: { discarded: number }) {
+export function SignIn() {
   const [error, setError] = useState("");
-  const [isBusy, setBusy] = useState(false);
+  const [running, setRunning] = useState<string | null>(null);
 
   async function submit(event: SubmitEvent<HTMLFormElement>) {
     event.preventDefault();
     const { action, ...fields } = Object.fromEntries(new FormData(event.currentTarget, event.nativeEvent.submitter));
-    setBusy(true);
+    setError("");
+    setRunning(String(action));
     try {
       await auth.signIn(await contentOf<Login>(post(String(action), fields)));
     } catch (failure) {
-      setError((failure as Error).message);
+      const mayExist = failure instanceof NoAnswer && action === "sign-up";
+      setError(`${(failure as Error).message}${mayExist ? " If the name is then taken, sign in with it." : ""}`);
     } finally {
-      setBusy(false);
+      setRunning(null);
     }
   }
 
@@ -25,17 +27,7 @@ export function SignIn({ discarded }: { discarded: number }) {
       <img src="/icon.svg" alt="" width={64} height={64} />
       <h1>Rooms</h1>
       <p className="tagline">Chat that keeps working in a tunnel.</p>
-      {discarded > 0 && (
-        <p role="status" className="notice">
-          {discarded === 1 ? "1 message was" : `${discarded} messages were`} still unsent when you signed out, and may
-          not have arrived.
-        </p>
-      )}
-      {hasLostDraft() && (
-        <p role="status" className="notice">
-          Text that you had typed but not sent was deleted when you were signed out.
-        </p>
-      )}
+      <Farewell />
       <label>
         Name
         <input name="name" autoComplete="username" autoCapitalize="none" required />
@@ -49,11 +41,11 @@ export function SignIn({ discarded }: { discarded: number }) {
           {error}
         </p>
       )}
-      <button type="submit" name="action" value="sign-in" disabled={isBusy}>
-        Sign in
+      <button type="submit" name="action" value="sign-in" disabled={running !== null}>
+        {running === "sign-in" ? "Signing in…" : "Sign in"}
       </button>
-      <button type="submit" name="action" value="sign-up" disabled={isBusy} className="quiet">
-        Create account
+      <button type="submit" name="action" value="sign-up" disabled={running !== null} className="quiet">
+        {running === "sign-up" ? "Creating the account…" : "Create account"}
       </button>
     </form>
   );

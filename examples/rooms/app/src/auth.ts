@@ -1,5 +1,5 @@
 import { createAuth } from "roamcast/browser";
-import { post } from "./api";
+import { contentOf, post } from "./api";
 import { erase } from "./store";
 
 /** What the login service returns for a sign-in. */
@@ -14,7 +14,13 @@ export const auth = createAuth<Login>({
   enrol: ({ publicKey, signal }, { token }) => post("enrol", { public_key: publicKey }, { token, signal }),
   erase: (login) => Promise.all([erase(login.id), closeNotifications()]),
   revoke: (id, { signal }) => post("sign-out", { id }, { signal }),
+  checkRevoked: (id, { signal }) => checkLogin(id, signal),
 });
+
+/** Return why the backend has ended a login, or null if it has not. `discard` is true if the account was deleted. */
+export function checkLogin(id: string, signal?: AbortSignal) {
+  return contentOf<{ reason: string; discard: boolean } | null>(post("check", { id }, { signal }));
+}
 
 async function closeNotifications() {
   const registration = await navigator.serviceWorker?.getRegistration();

@@ -1,11 +1,11 @@
 /** The text in each field. It outlasts a change of screen and a reload of its tab, and ends with the login. */
 
 import { auth } from "./auth";
+import { addNotice } from "./notices";
 
 const PREFIX = "draft/";
 const OF_A_ROOM = /^draft\/[^/]+\/./;
 const LOCK = "drafts";
-const LOST = "lost-draft";
 const drafts = new Map<string, Draft>();
 let release: (() => void) | null = null;
 let hasAgreed = false;
@@ -23,7 +23,8 @@ export class Draft {
   state = { text: "", error: "", isSending: false };
   /** The field starts with the lines that are not saved on the device yet. The user may have typed on behind them. */
   private sending: Line[] = [];
-  private typed: string;
+  /** The rest of the field, which `submit` would send. */
+  typed: string;
   private readonly listeners = new Set<() => void>();
 
   constructor(private readonly key: string) {
@@ -103,11 +104,6 @@ export async function signOutAndDiscardDrafts() {
   }
 }
 
-/** Return whether the last sign-out deleted a room's draft in this tab, without the user's agreement here. */
-export function hasLostDraft() {
-  return sessionStorage.getItem(LOST) !== null;
-}
-
 /** Hold a shared lock while a room has a draft in this tab. Other tabs can see a lock, and it ends with its tab. */
 function announce() {
   if (!Object.keys(sessionStorage).some((key) => OF_A_ROOM.test(key))) {
@@ -129,7 +125,7 @@ auth.onStatus(({ state, login }) => {
     drafts.delete(key);
     sessionStorage.removeItem(key);
   }
-  if (login) sessionStorage.removeItem(LOST);
-  else if (isLost && !hasAgreed) sessionStorage.setItem(LOST, "");
+  if (isLost && !login && !hasAgreed)
+    addNotice("Text that you had typed but not sent was deleted when you were signed out.");
   announce();
 });

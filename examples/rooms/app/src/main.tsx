@@ -1,6 +1,7 @@
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 import { App } from "./App";
+import { auth } from "./auth";
 import "./style.css";
 import worker from "./worker?worker&url";
 
@@ -9,6 +10,10 @@ createRoot(document.getElementById("root") as HTMLElement).render(
     <App />
   </StrictMode>,
 );
+
+// Back can bring this page up as it was left, although another user has signed in meanwhile.
+addEventListener("pagehide", () => (document.body.hidden = true));
+addEventListener("pageshow", () => auth.load().finally(() => (document.body.hidden = false)));
 
 if (import.meta.env.PROD) installForOfflineUse().catch(console.warn);
 

@@ -24,14 +24,14 @@ type Update =
   | { type: "rooms"; rooms: string[] }
   | { type: "lines"; room: string; lines: Line[] }
   | { type: "forget"; room: string | null }
+  | { type: "account-deleted"; room: string; user: string }
   | ({ type: "refused" } & Refusal);
 
-/** Save a batch of events in one transaction. A batch can come again, and saving it twice changes nothing. */
-export function save(login: string, events: readonly ClientEvent[], signal: AbortSignal) {
-  return transact((store) => {
-    signal.throwIfAborted(); // the user has signed out, or another tab has taken over
-    return Promise.all(events.flatMap((event) => apply(store, login, updateOf(event))));
-  });
+/** Save a batch of events. A batch can come again, and saving it twice changes nothing. */
+export async function save(login: string, events: readonly ClientEvent[], signal: AbortSignal) {
+  const updates = events.map(updateOf);
+  await write(signal, (store) => updates.flatMap((update) => apply(store, login, update)));
+  for (const update of updates) if (update?.type === "account-deleted") await deleteLines(login, update, signal);
 }
 
 export function erase(login: string) {
@@ -43,10 +43,20 @@ export async function loadRooms(login: string): Promise<string[] | null> {
   return (await read((store) => store.get([login, "rooms"]))) ?? null;
 }
 
-/** Return up to `count` of a room's newest lines, oldest first. They stop at any gap in the device's copy. */
-export async function loadLines(login: string, room: string, count: number): Promise<Line[]> {
-  const newest: Line[] = await read((store) => store.getAll(startingWith(login, "line", room), count));
-  const last = newest.findIndex((line, at) => line.previous !== newest[at + 1]?.id);
+/**
+ * Return a room's lines from the id `from` on, and up to `count` before those, oldest first. They stop at any gap in
+ * the device's copy.
+ */
+export async function loadLines(login: string, room: string, count: number, from = Infinity): Promise<Line[]> {
+  const [start, middle, end] = [-Infinity, -from, []].map((id) => [login, "line", room, id]);
+  const parts: Line[][] = await read((store) =>
+    Promise.all([
+      from < Infinity ? store.getAll(IDBKeyRange.bound(start, middle)) : [],
+      count ? store.getAll(IDBKeyRange.bound(middle, end, true), count) : [],
+    ]),
+  );
+  const newest = parts.flat();
+  const last = newest.findIndex(({ previous }, at) => (previous ?? Infinity) > (newest[at + 1]?.id ?? 0));
   return newest.slice(0, last + 1).reverse();
 }
 
@@ -88,12 +98,34 @@ function apply(store: Store, login: string, update: Update | null): Promise<unkn
   }
 }
 
+/** Delete a user's lines in a room, and link up the others, so that the copy has no gap where those were. */
+async function deleteLines(login: string, { room, user }: { room: string; user: string }, signal: AbortSignal) {
+  const newest: Line[] = await read((store) => store.getAll(startingWith(login, "line", room)));
+  await write(signal, (store) => {
+    const before = new Map<number | null, number | null>(); // for each deleted line, the last remaining one before it
+    return newest.reverse().map((line) => {
+      const key = [login, "line", room, -line.id];
+      const previous = before.get(line.previous) ?? line.previous;
+      if (line.author !== user) return previous === line.previous ? null : store.put({ ...line, previous }, key);
+      before.set(line.id, previous);
+      return store.delete(key);
+    });
+  });
+}
+
 function startingWith(...prefix: string[]) {
   return IDBKeyRange.bound(prefix, [...prefix, []]);
 }
 
 function read<T>(work: (store: Store) => Promise<T>) {
   return transact(work, "readonly");
+}
+
+function write(signal: AbortSignal, work: (store: Store) => unknown[]) {
+  return transact((store) => {
+    signal.throwIfAborted(); // the user has signed out, or another tab has taken over
+    return Promise.all(work(store));
+  });
 }
 
 /** Each transaction has a connection of its own, because a browser can close one at any time. */
