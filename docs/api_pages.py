@@ -98,7 +98,7 @@ def agent_page() -> Iterator[str]:
     yield "## Settings and state"
     yield from each(AGENT, "AgentSettings StateStore Status AgentState")
     yield "## Keys"
-    yield from each(AGENT, "generate_keys add_secret_key CurveKeys")
+    yield from each(AGENT, "generate_keys add_secret_key CurveKeys erase_received")
     yield "## Errors"
     yield from each(AGENT, "Error LocalProtocolError AgentClosed AgentEnded BadAddressee BadHeaders KeyFileError")
     yield from each(AGENT, "MessageTooLarge NotOpen OutboxFull StateError StateWriteError")
