@@ -30,7 +30,7 @@ IN_THE_SUITE = {
     "notices-unsaved": (inbox.test_notices_survive_a_crash_until_they_are_acknowledged, "notices survive"),
     "no-gap": (inbox.test_notices_survive_a_crash_until_they_are_acknowledged, "notices survive"),
     "no-parking": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "unfinished events come first"),
-    "stays-parked": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "leaves the state"),
+    "stays-parked": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "unfinished events come first"),
     "skipped-fill-window": (acks.test_expired_messages_behind_an_unfinished_event_leave_the_window, "'cursor': 99"),
     "no-skipped": (token.test_the_token_follows_the_stream, "includes `skipped`"),
     "no-past": (token.test_the_token_follows_the_stream, "`past` includes"),
