@@ -62,7 +62,6 @@ def test_lines_outlast_a_sign_out_and_the_next_user_sees_nothing_of_the_last(roo
     until(lambda: not any(trace in app.stored() for trace in (room, "secret one", ada, host)), "Ada has left no trace")
 
 
-@pytest.mark.full
 def test_a_displaced_device_gives_the_reason_and_returns_the_text_to_its_author(rooms, chromium, link):
     ada, room, origin = unique("Ada"), unique("room"), rooms.new_origin()
     app = App(chromium, origin).enter(ada).join(room)
