@@ -96,9 +96,9 @@ def agent_page() -> Iterator[str]:
     yield from each(AGENT, "Receipt ReceiptState SubscriptionState MessageKey")
     yield from each(AGENT, "Drain AsyncDrain", omit=["send", "throw"])
     yield "## Settings and state"
-    yield from each(AGENT, "AgentSettings StateStore Status AgentState")
+    yield from each(AGENT, "AgentSettings StateStore erase_received Status AgentState")
     yield "## Keys"
-    yield from each(AGENT, "generate_keys add_secret_key CurveKeys erase_received")
+    yield from each(AGENT, "generate_keys add_secret_key CurveKeys")
     yield "## Errors"
     yield from each(AGENT, "Error LocalProtocolError AgentClosed AgentEnded BadAddressee BadHeaders KeyFileError")
     yield from each(AGENT, "MessageTooLarge NotOpen OutboxFull StateError StateWriteError")
