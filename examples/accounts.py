@@ -191,22 +191,35 @@ def send_outbox(folder: Path, agent: Agent, backend: Backend) -> None:
     def is_current() -> bool:  # only under LOCK; False once the user has signed in again
         return folder in SENDERS and SENDERS[folder][0] is agent
 
+    def is_settled() -> bool:
+        return all(receipt.state != "pending" for receipt in receipts)
+
     try:
         with LOCK:
             if not is_current():
                 return
             token, _, _, pending = read_note(folder)
-            pending = pending or [receipt.key for receipt in agent.receipts() if receipt.state == "pending"]
+            queued = [receipt.key for receipt in agent.receipts() if receipt.state == "pending"]
+            pending = sorted({*map(tuple, pending or ()), *queued})  # after a full disk, the note may be outdated
             note(folder, pending=pending)  # so that a later run knows which failures the user has not seen
-        receipts = [agent.receipt(tuple(key)) for key in pending]
+        receipts = [agent.receipt(key) for key in pending]
         reason, pause = None, 0.5
         if agent.status["outbox"]:
             agent.resume()
-        while not reason and not agent.wait_for(lambda: all(one.state != "pending" for one in receipts), pause):
-            if agent.status["key_refused"]:  # anybody on the path can forge that, so ask the backend
+        while not reason and not agent.wait_for(is_settled, pause):
+            has_ended = agent.status["state"] == "ended"
+            if has_ended or agent.status["key_refused"]:  # a refusal may be temporary or forged, so ask the backend
                 with suppress(OSError):
                     reason = backend.revocation(token)
                 pause = min(2 * pause, 60)
+            if has_ended and not reason:  # only a new agent dials again
+                with LOCK:
+                    if not is_current():
+                        return
+                    agent.close(timeout=0)
+                    agent = agent_of(folder, sending_key_of(folder))
+                    SENDERS[folder] = agent, threading.current_thread()
+                receipts = [agent.receipt(key) for key in pending]
         failed = [receipt for receipt in receipts if receipt.state != "stored"]
         lost = max(len(failed), agent.status["outbox"])
         reason = reason or (failed[0].reason or failed[0].state if failed else agent.status["problem"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import importlib.util
 import itertools
 import re
@@ -14,9 +15,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from roamcast.mss_station.testing import LocalGroup
 from tests.docs.pages import Step, Terminal, steps
 from tests.support.killed_scripts import script_runner
+from tests.support.lagging_station import lagging_group, unknown_host
 from tests.support.waiting import TIMEOUT_S, until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -26,7 +27,7 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module")
 def group():
-    with LocalGroup() as group:
+    with lagging_group() as group:
         yield group
 
 
@@ -172,6 +173,35 @@ def test_only_the_backends_word_ends_a_refused_host_and_the_app_is_told(group, a
     backend.reason = "stolen"
     until(lambda: backend.logouts, "the logout")
     assert backend.logouts == [(ada.name, 1, "stolen")] and not private_files()
+
+
+def test_an_outbox_is_sent_after_a_station_has_not_known_its_host(group, accounts, backend, bob):
+    with accounts.sign_in("ada", backend) as ada:
+        ada.suspend()
+        ada.send(bob.name, "early")
+        with unknown_host(group, ada.name):
+            assert not accounts.sign_out("ada", ada, backend, 0)
+    until(lambda: backend.logouts, "the logout")
+    assert backend.questions and backend.logouts == [(ada.name, 0, None)]
+    assert arrivals(bob) == [(ada.name, "early")]
+
+
+def test_a_full_disk_at_a_sign_in_does_not_cost_a_later_message(group, accounts, backend, bob, monkeypatch):
+    host = sign_out_on_a_silent_link(group, accounts, backend, bob)
+    until(lambda: accounts.read_note(accounts.folder_of("ada"))[3], "the first message is noted")
+    with monkeypatch.context() as full:
+        full.setattr(accounts, "save", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+        ada = accounts.sign_in("ada", backend)
+    group.restore(host)
+    ada.network_changed()
+    assert ada.flush(TIMEOUT_S)
+    group.cut(host, silent=True)
+    ada.send(bob.name, "second")
+    assert not accounts.sign_out("ada", ada, backend, 0.3)
+    group.restore(host)
+    accounts.finish_sign_outs(backend)
+    until(lambda: backend.logouts, "the logout")
+    assert (backend.logouts, arrivals(bob)) == ([(host, 0, None)], [(host, "from ada"), (host, "second")])
 
 
 def test_discarding_erases_an_outbox_at_once(group, accounts, backend, bob):
