@@ -23,7 +23,7 @@ import kotlin.time.Duration.Companion.seconds
 
 private const val HELP =
     "Commands: show, hide, sign-in CODE, accepted N, declined N, delivered N, push, stop-job, network, dismiss, " +
-        "sign-out, discard"
+        "sign-out, discard, discard-all, fail-keystore, fail-keystore-after-saving"
 
 /**
  * Runs the courier's logic in a process that tests can kill, until the input ends. It then closes nothing.
@@ -37,8 +37,9 @@ fun main(arguments: Array<String>) = runBlocking {
     val step = { if (steps.incrementAndGet() == fatalStep.toInt()) Runtime.getRuntime().halt(9) }
     val storage = SteppingStorage(File(folder), step)
     val shade = Shade(File(shadeFolder), step)
-    val courier = Courier(storage, Account(storage, FileKeystore(storage), backend), shade)
-    val console = Console(courier, shade, this)
+    val keystore = FileKeystore(storage)
+    val courier = Courier(storage, Account(storage, keystore, backend), shade)
+    val console = Console(courier, shade, keystore, this)
     println(HELP)
     launch { courier.screens.collect(::show) }
     while (true) console.obey(withContext(Dispatchers.IO) { readlnOrNull() }?.trim() ?: break)
@@ -51,7 +52,12 @@ private fun show(screen: Screen) {
 }
 
 /** Plays the activity, the job, the network callback and the receiver of dismissals. */
-private class Console(private val courier: Courier, private val shade: Shade, private val scope: CoroutineScope) {
+private class Console(
+    private val courier: Courier,
+    private val shade: Shade,
+    private val keystore: FileKeystore,
+    private val scope: CoroutineScope,
+) {
     private var activity: Job? = null
     private var job: Job? = null
 
@@ -68,6 +74,9 @@ private class Console(private val courier: Courier, private val shade: Shade, pr
             "dismiss" -> shade.showing.onEach(shade::cancel).forEach { courier.markAnnounced(it) }
             "sign-out" -> courier.signOut()
             "discard" -> courier.discard()
+            "discard-all" -> courier.discardAll()
+            "fail-keystore" -> keystore.failOnce { true }
+            "fail-keystore-after-saving" -> keystore.failOnceAfterSaving()
             else -> println(HELP)
         }
     }
@@ -82,7 +91,23 @@ private class Console(private val courier: Courier, private val shade: Shade, pr
 
 /** Stands in for Android's keystore. It protects nothing, because the key is a file beside the account. */
 private class FileKeystore(private val storage: Storage) : Keystore {
-    override fun find() = storage.read("keystore")?.let { SecretKeySpec(it, "AES") }
+    @Volatile
+    private var isFailureDue = { false }
+
+    fun failOnce(isDue: () -> Boolean) {
+        isFailureDue = isDue
+    }
+
+    fun failOnceAfterSaving() {
+        val before = storage.read("account")
+        failOnce { !storage.read("account").contentEquals(before) }
+    }
+
+    override fun find(): SecretKey? {
+        if (!isFailureDue()) return storage.read("keystore")?.let { SecretKeySpec(it, "AES") }
+        isFailureDue = { false }
+        return null
+    }
 
     override fun create(): SecretKey =
         KeyGenerator.getInstance("AES").generateKey().also { storage.write("keystore", it.encoded) }

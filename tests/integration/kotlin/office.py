@@ -13,7 +13,7 @@ from courier_app.jobs import JobStore
 
 from examples.courier.dispatcher import open_dispatcher
 from examples.courier.server import web_app, web_server
-from roamcast.mss_station.testing import LocalGroup
+from tests.support.lagging_station import lagging_group
 from tests.support.waiting import until
 
 NUMBERS = itertools.count()
@@ -23,7 +23,7 @@ class Office:
     """The dispatcher. `replies` has every reply that it was given, because its own table would hide a repetition."""
 
     def __init__(self, stack: ExitStack) -> None:
-        self.group = group = stack.enter_context(LocalGroup())
+        self.group = group = stack.enter_context(lagging_group())
         portal = stack.enter_context(start_blocking_portal())
         self.call = portal.call
         opening = open_dispatcher(group.admin, group.directory / "courier")

@@ -12,6 +12,7 @@ import pytest
 
 from tests.integration.kotlin.android_example import classes, command
 from tests.integration.kotlin.office import Office
+from tests.support.lagging_station import unknown_host
 from tests.support.waiting import until
 
 KILLED = 9
@@ -31,7 +32,7 @@ class Phone:
     def __init__(self, office, folder, log) -> None:
         self.office, self.folder, self.log = office, folder, log
         self.shade = folder.with_name("shade")
-        self.process = None
+        self.process = self.code = None
 
     def start(self, *lines: str, fatal_step: int = 0) -> None:
         self.kill()
@@ -79,8 +80,8 @@ class Phone:
         return until(outcome, "the job ends")[1] == "true"
 
     def sign_in(self) -> str:
-        name, code = self.office.invite()
-        self.type("show", f"sign-in {code.lower()}")
+        name, self.code = self.office.invite()
+        self.type("show", f"sign-in {self.code.lower()}")
         self.shows(f"{name}: open")
         return name
 
@@ -281,14 +282,72 @@ def test_a_courier_who_signs_in_again_keeps_the_host_and_its_waiting_orders(offi
     office.gets(name, "private accepted")
 
 
+@pytest.mark.full
+def test_a_courier_whose_new_sign_in_fails_halfway_keeps_the_host(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    phone.type("fail-keystore-after-saving", f"sign-in {phone.code}")
+    phone.shows("The keystore cannot unlock")
+    office.group.restore(name)
+    phone.type("network")
+    office.gets(name, "private accepted")
+    [link] = office.group.links.select(name, "s1")
+    until(lambda: not link.connections, "the sending agent closes")
+    assert phone.push()
+    office.assign(name, "next")
+    phone.lists("next (new)")
+
+
+def test_a_reply_is_sent_after_a_station_has_not_known_its_host(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    with unknown_host(office.group, name):
+        office.group.restore(name)
+        phone.type("network")
+    office.gets(name, "private accepted")
+    until(lambda: phone.files() == SIGNED_OUT, "all is erased")
+
+
+@pytest.mark.full
+def test_discarding_spares_the_replies_of_others_although_the_keystore_fails(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    phone.sign_in()
+    phone.type("fail-keystore", "discard")
+    phone.shows("The keystore cannot unlock")
+    phone.type("discard", "discard")  # the second tap finds nobody signed in
+    phone.lists()
+    phone.shows("No account is open")
+    office.group.restore(name)
+    assert phone.push()
+    office.gets(name, "private accepted")
+
+
+def test_only_its_own_courier_sees_an_outbox(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    code = phone.code
+    phone.type("hide")
+    phone.lists()
+    before = len(phone.output())
+    phone.sign_in()
+    phone.type("sign-out")
+    until(lambda: phone.screen() == "No account is open", "the successor has signed out")
+    assert "sent: 1" not in phone.output()[before:]
+    phone.type(f"sign-in {code}")
+    phone.shows(f"{name}: ")
+    phone.shows("1 unsent")
+
+
 def test_the_reply_of_a_revoked_host_is_reported_and_stays_until_it_is_discarded(office, phone, name):
     sign_out_with_a_reply(office, phone, name)
     office.group.admin.hosts.revoke(name)
     office.group.restore(name)
-    phone.start("show")
+    phone.type("network")
     phone.shows("Replies that could not be sent: 1")
-    phone.type("discard")
-    until(lambda: phone.files() == SIGNED_OUT and phone.screen() == "No account is open", "all is erased")
+    phone.start("show")
+    assert phone.push()
+    assert "Replies" not in phone.output()
+    phone.type(f"sign-in {phone.code}")
+    phone.shows("Replies that could not be sent: 1")
+    phone.type("discard-all")
+    until(lambda: phone.files() == SIGNED_OUT and "Replies" not in phone.screen(), "all is erased")
 
 
 @pytest.mark.parametrize("is_restarted", [False, True], ids=["suspended", "not-open"])
@@ -421,7 +480,7 @@ def test_a_lost_keystore_key_erases_nothing_until_the_user_discards_it(office, p
     assert phone.push()
     phone.lists("one (new)")
     start_without_key()
-    phone.type("discard")
+    phone.type("discard-all")
     office.assign(phone.sign_in(), "two")
     phone.lists("two (new)")
 

@@ -68,7 +68,7 @@ class MainActivity : Activity() {
         code.showIf(!isSignedIn)
         signIn.showIf(!isSignedIn)
         signOut.showIf(isSignedIn)
-        discard.showIf(!isSignedIn && (screen.problem != null || screen.left.isNotEmpty()))
+        discard.showIf(!isSignedIn && (screen.problem != null || screen.left != null))
         showOrders(screen.rows)
     }
 
@@ -102,7 +102,7 @@ class MainActivity : Activity() {
     private fun confirmDiscard() {
         AlertDialog.Builder(this)
             .setMessage("This erases all accounts on this phone, with their unsent replies.")
-            .setPositiveButton("Discard") { _, _ -> app.scope.launch { app.courier.discard() } }
+            .setPositiveButton("Discard") { _, _ -> app.scope.launch { app.courier.discardAll() } }
             .setNegativeButton("Cancel", null)
             .show()
     }

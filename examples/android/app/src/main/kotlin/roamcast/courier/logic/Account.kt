@@ -48,15 +48,18 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
 
     fun signedOut(): List<Login> = load().signedOut.map { it.toLogin() }
 
+    /** Returns the signed-out login that was made with this code, if its outbox is still here. */
+    fun signedOutWith(typedCode: String): Login? = load().signedOutWith(typedCode.normalized)?.toLogin()
+
     /**
      * A used code works only with its first key, so the key is saved before the request, whose answer may be lost.
      *
      * The code of a signed-out login whose outbox is still here continues that login, if the backend accepts it.
      */
     fun enrol(typedCode: String) {
-        val code = typedCode.trim().uppercase()
+        val code = typedCode.normalized
         val attempts = load()
-        val former = attempts.signedOut.find { it.optString("code") == code }
+        val former = attempts.signedOutWith(code)
         if (former == null && !attempts.has(code)) {
             val keys = generateKeys()
             val attempt = JSONObject().put("public", keys.publicKey).put("secret", keys.secretKey).put("code", code)
@@ -80,11 +83,11 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
         save(all, all.signedOut.filter { it.toLogin().folder != login.folder })
     }
 
-    /** Erases the current login. Without one, or if the keystore fails, it erases all. */
-    fun discard() {
-        val account = runCatching { load() }.getOrNull()?.takeIf { it.has("credential") }
-        save(JSONObject(), account?.signedOut.orEmpty())
-    }
+    /** Erases the current login, and keeps the signed-out ones. */
+    fun discard() = save(JSONObject(), load().signedOut)
+
+    /** Erases all logins. This works even if the keystore has lost its key. */
+    fun discardAll() = storage.delete(FILE)
 
     private fun requestCredential(code: String, publicKey: String): String {
         val body = JSONObject().put("code", code).put("public_key", publicKey).toString()
@@ -120,6 +123,10 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
 }
 
 private val JSONObject.signedOut get() = optJSONArray("signedOut")?.run { List(length(), ::getJSONObject) }.orEmpty()
+
+private fun JSONObject.signedOutWith(code: String) = signedOut.find { it.optString("code") == code }
+
+private val String.normalized get() = trim().uppercase()
 
 private fun JSONObject.toLogin() =
     Login(getString("credential"), getString("secret"), optString("folder", STATE_PREFIX))

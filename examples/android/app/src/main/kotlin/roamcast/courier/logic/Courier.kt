@@ -43,6 +43,9 @@ class Courier(
 
     /** Why the last sign-in failed. Unlike [problem], it outlasts a push or a recreated activity. */
     private val refusal = MutableStateFlow<String?>(null)
+
+    /** The folder of the only outbox on the screen. Its user has just signed out, or has typed its code. */
+    private val shownOutbox = MutableStateFlow<String?>(null)
     private val viewers = MutableStateFlow(0)
     private val onFailure = CoroutineExceptionHandler { _, error ->
         content.update { it.copy(link = "stopped") }
@@ -56,13 +59,20 @@ class Courier(
     @Volatile
     private var shift: Shift? = null
 
-    val screens: Flow<Screen> = combine(content, problem, refusal, outboxes.all) { content, problem, refusal, left ->
-        content.copy(problem = problem ?: refusal, left = if (content.name == null) left.values.toList() else listOf())
+    private val left = combine(outboxes.all, shownOutbox) { all, folder -> folder?.let(all::get) }
+
+    val screens: Flow<Screen> = combine(content, problem, refusal, left) { content, problem, refusal, left ->
+        content.copy(problem = problem ?: refusal, left = left.takeIf { content.name == null })
+    }
+
+    init {
+        scope.launch { hideOutboxWithoutViewers() }
     }
 
     suspend fun signIn(code: String) = perform {
         check(open() == null) { "Sign out first." }
         refusal.value = null
+        shownOutbox.value = account.signedOutWith(code)?.folder
         runCatching { account.enrol(code) }.onFailure { refusal.value = it.message }.getOrThrow()
         open()
     }
@@ -103,15 +113,18 @@ class Courier(
     /** Erases the orders at once. The unsent replies still leave, whoever is signed in by then. */
     suspend fun signOut() = perform {
         open() // This queues every saved answer, or fails.
+        account.login()?.let { shownOutbox.value = it.folder }
         end(account::signOut)
     }
 
-    /** Signs out, and erases the unsent replies too. If nobody is signed in, it erases those of all former users. */
+    /** Signs out, and erases this user's unsent replies too. */
     suspend fun discard() = perform { end(account::discard) }
+
+    /** Erases the accounts and the unsent replies of all users. */
+    suspend fun discardAll() = perform { end(account::discardAll) }
 
     private suspend fun end(recordIntent: () -> Unit) {
         notifier.cancelAll()
-        outboxes.dismissFailures()
         recordIntent() // After a kill from here on, the next start erases the rest.
         work?.cancel()
         runCatching { shift?.agent?.close(Duration.ZERO) }
@@ -163,6 +176,14 @@ class Courier(
         } else {
             delay(LINGER)
             agent.suspend()
+        }
+    }
+
+    /** Whoever opens the app next may be somebody else. */
+    private suspend fun hideOutboxWithoutViewers() = combine(viewers, shownOutbox) { count, _ -> count }.collectLatest {
+        if (it == 0) {
+            delay(LINGER)
+            shownOutbox.value = null
         }
     }
 

@@ -4,6 +4,7 @@ import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.cancelAndJoin
+import kotlinx.coroutines.delay
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.StateFlow
@@ -15,6 +16,7 @@ import kotlinx.coroutines.sync.withLock
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.withTimeoutOrNull
 import roamcast.agent.Agent
+import roamcast.agent.MessageKey
 import roamcast.agent.ReceiptState
 import java.io.File
 import java.util.concurrent.ConcurrentHashMap
@@ -23,6 +25,10 @@ import kotlin.time.Duration.Companion.seconds
 
 /** The time for which a host whose outbox is empty tries to leave. */
 private val LEAVE_TIMEOUT = 8.seconds
+
+/** The bounds of the pause before an agent that a refusal has ended is opened again. */
+private val FIRST_PAUSE = 1.seconds
+private val LONGEST_PAUSE = 60.seconds
 
 /** The replies that a signed-out user has left. [problem] is set if waiting for the network will not send them. */
 data class Outbox(val unsent: Int, val problem: String? = null)
@@ -74,31 +80,43 @@ class Outboxes(
         return withTimeoutOrNull(timeout) { outboxes.first { all -> all.values.all { it.problem != null } } } != null
     }
 
-    /** Drops the reports on hosts that have ended. */
-    fun dismissFailures() = outboxes.update { all -> all.filterKeys(jobs::containsKey) }
-
     fun networkChanged() = agents.values.forEach(Agent::networkChanged)
 
+    /** A station that does not know the key yet ends the agent, and only a new agent dials again. */
     private suspend fun send(login: Login) {
+        val replies = mutableSetOf<MessageKey>()
+        var pause = FIRST_PAUSE
+        while (!trySending(login, replies)) {
+            delay(pause)
+            pause = minOf(pause * 2, LONGEST_PAUSE)
+        }
+    }
+
+    /** Returns false if a new agent should try again. [replies] collects the messages of all attempts. */
+    private suspend fun trySending(login: Login, replies: MutableSet<MessageKey>): Boolean {
         val agent = open(login)
         agents[login.folder] = agent
         val failed = try {
-            val replies = agent.receipts().filter { it.state == ReceiptState.PENDING }
+            agent.pending().mapNotNullTo(replies) { it.key }
+            val receipts = replies.map { agent.receipt(it) }
             agent.resume()
-            agent.status.first { status ->
+            val last = agent.status.first { status ->
                 // Anybody on the path can forge a refusal, so it erases nothing.
                 val problem = status.problem.takeIf { status.keyRefused || status.ended != null }
                 outboxes.update { it + (login.folder to Outbox(status.outbox, problem)) }
                 status.failure?.let { throw it }
-                status.outbox == 0
+                // If the host has ended for good, its messages are no longer pending.
+                status.outbox == 0 || (status.ended != null && agent.pending().isNotEmpty())
             }
+            if (last.outbox > 0) return false
             // Until this write, the same user can sign in again and keep the host.
             mutex.withLock {
+                if (account.signedOut().none { it.folder == login.folder }) return true
                 account.forget(login)
                 leaving += login.folder
             }
             runCatching { withTimeoutOrNull(LEAVE_TIMEOUT) { agent.leave() } }
-            replies.filter { it.state != ReceiptState.STORED }
+            receipts.filter { it.state != ReceiptState.STORED }
         } finally {
             agents -= login.folder
             withContext(NonCancellable) { runCatching { agent.close(Duration.ZERO) } }
@@ -110,7 +128,10 @@ class Outboxes(
         }
         val failure = failed.firstOrNull()?.let { Outbox(failed.size, "${it.state.name.lowercase()} ${it.reason}") }
         outboxes.update { if (failure == null) it - login.folder else it + (login.folder to failure) }
+        return true
     }
+
+    private suspend fun Agent.pending() = receipts().filter { it.state == ReceiptState.PENDING }
 
     private suspend fun erase(folder: String) = File(storage.folder, folder).let {
         Agent.erase(it)

@@ -2,23 +2,22 @@ package roamcast.courier.logic
 
 import roamcast.agent.ReceiptState
 
-/** What the user sees. [name] is null while nobody is signed in. Only then does [left] have former users' outboxes. */
+/** What the user sees. [name] is null while nobody is signed in. Only then may [left] be this user's outbox. */
 data class Screen(
     val name: String? = null,
     val link: String = "",
     val unsent: Int = 0,
     val rows: List<Row> = emptyList(),
     val hasGap: Boolean = false,
-    val left: List<Outbox> = emptyList(),
+    val left: Outbox? = null,
     val problem: String? = null,
 ) {
     val heading get() = if (name == null) "No account is open" else "$name: $link, $unsent unsent"
-    val leftUnsent get() = left.sumOf { it.unsent }
-    private val leftProblem get() = left.firstNotNullOfOrNull { it.problem }
-    val warning get() = when {
-        problem != null -> problem
-        hasGap -> "Orders may be missing. Ask the dispatcher."
-        leftProblem != null -> "Signed out. Replies that could not be sent: $leftUnsent ($leftProblem)"
+    val leftUnsent get() = left?.unsent ?: 0
+    val warning get() = listOfNotNull(problem ?: gapWarning, leftWarning).joinToString("\n").ifEmpty { null }
+    private val gapWarning get() = "Orders may be missing. Ask the dispatcher.".takeIf { hasGap }
+    private val leftWarning get() = when {
+        left?.problem != null -> "Signed out. Replies that could not be sent: $leftUnsent (${left.problem})"
         leftUnsent > 0 -> "Signed out. Replies that are still being sent: $leftUnsent"
         else -> null
     }
