@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import type { TabMessage } from "../src/client/protocol.js";
 import { UnsentView } from "../src/client/unsent-view.js";
 import type { AuthOptions, Revocation } from "../src/index.js";
+import { decodeText, EMPTY } from "../src/wire/bytes.js";
 import { encode } from "../src/wire/cbor.js";
 import { OPTIONS, Station } from "./client-station.js";
 import { Origin, textOf } from "./client-tabs.js";
@@ -14,8 +16,7 @@ const EVE = { user: "eve", id: "eve-1" };
 const REVOKED = { reason: "too many devices" };
 
 /** Return a device on which Ada has a message in her outbox, and her link is silent. */
-async function scene(t: TestContext, more: Pick<AuthOptions, "checkRevoked"> = {}) {
-  const origin = new Origin(t);
+async function scene(t: TestContext, more: Pick<AuthOptions, "checkRevoked"> = {}, origin = new Origin(t)) {
   const revoked = new Set<string>();
   const options = { enrol: t.mock.fn(OPTIONS.enrol), revoke: (id: string) => void revoked.add(id), ...more };
   const auth = origin.openAuth(options);
@@ -26,6 +27,18 @@ async function scene(t: TestContext, more: Pick<AuthOptions, "checkRevoked"> = {
   await client.send("bob", "private");
   const signOut = async () => (await Promise.all([auth.signOut(), origin.pass(6)]))[0];
   return { origin, station, options, auth, client, revoked, signOut };
+}
+
+/** Return a device whose keystore returns null while `isLocked`. */
+function withKeystore(t: TestContext) {
+  const origin = new Origin(t);
+  const vault = { key: null as string | null, isLocked: false };
+  origin.keystore = {
+    get: async () => (vault.isLocked ? null : vault.key),
+    set: async (key) => void Object.assign(vault, { key }),
+    delete: async () => void Object.assign(vault, { key: null }),
+  };
+  return { origin, vault };
 }
 
 test("the outboxes of two users outlast a day and a kill, and each host is revoked after its own", async (t) => {
@@ -147,8 +160,8 @@ test("only the backend's word ends a refused host, and only its user gets the te
 });
 
 for (const canAsk of [true, false]) {
-  test(`a login replaces an inherited host that is revoked, ${canAsk ? "with" : "without"} checkRevoked`, async (t) => {
-    const { origin, station, options, auth, revoked } = await scene(
+  test(`a revoked host is replaced ${canAsk ? "on the backend's word" : "by signing out and in again"}`, async (t) => {
+    const { origin, station, options, auth, revoked, signOut } = await scene(
       t,
       canAsk ? { checkRevoked: async () => REVOKED } : {},
     );
@@ -158,6 +171,11 @@ for (const canAsk of [true, false]) {
       origin.stations.set("ada", next);
       return OPTIONS.enrol(request);
     });
+    if (!canAsk) {
+      await origin.pass(60);
+      assert.equal(auth.status.client?.status.problemCode, "revoked");
+      await signOut();
+    }
     const client = await auth.signIn(AGAIN);
     client.onStatus(() => {});
     await origin.pass(5);
@@ -167,6 +185,118 @@ for (const canAsk of [true, false]) {
     assert.deepEqual([texts, next.received, [...revoked], devices.size], [["private"], ["new"], [ADA.id], 2]);
   });
 }
+
+test("a temporary refusal does not end a signed-out host", async (t) => {
+  const { origin, station, auth, revoked, signOut } = await scene(t);
+  await signOut();
+  [station.isSilent, station.refusal] = [false, "revoked"];
+  await origin.pass(60);
+  const [outbox] = auth.status.outboxes;
+  assert.deepEqual([outbox?.pending, outbox?.problemCode, revoked.size], [1, "key-refused", 0]);
+  station.refusal = null;
+  await origin.pass(120);
+  assert.deepEqual([station.received, [...revoked], auth.status.outboxes], [["private"], [ADA.id], []]);
+});
+
+for (const hasSignedOut of [false, true]) {
+  for (const fault of ["revoked", "bad-credential"]) {
+    test(`an inherited host outlasts the problem ${fault}${hasSignedOut ? ", after a sign-out" : ""}`, async (t) => {
+      const { origin, vault } = withKeystore(t);
+      const { station, options, auth, revoked, signOut } = await scene(t, {}, origin);
+      if (hasSignedOut) await signOut();
+      station.mail("waiting");
+      if (fault === "revoked") [station.isSilent, station.refusal] = [false, fault];
+      else vault.isLocked = true;
+      const client = await auth.signIn(AGAIN);
+      client.onStatus(() => {});
+      await origin.pass(60);
+      assert.equal(client.status.problemCode, fault);
+      auth.kill();
+
+      [station.isSilent, station.refusal, vault.isLocked] = [false, null, false];
+      const saved: string[] = [];
+      (await origin.openAuth(options).load()).client?.onEvent((event) => void saved.push(textOf(event)));
+      await origin.pass(5);
+      assert.deepEqual(
+        [saved, station.received, options.enrol.mock.callCount(), revoked.size],
+        [["waiting"], ["private"], 1, 0],
+      );
+    });
+  }
+}
+
+test("a sender reports a key that the keystore does not return, and tries again", async (t) => {
+  const { origin, vault } = withKeystore(t);
+  const { station, auth, revoked, signOut } = await scene(t, {}, origin);
+  vault.isLocked = true;
+  await signOut();
+  const [outbox] = auth.status.outboxes;
+  assert.deepEqual([outbox?.pending, outbox?.problemCode, !!vault.key], [1, "bad-credential", true]);
+  vault.isLocked = station.isSilent = false;
+  await origin.pass(90);
+  assert.deepEqual([station.received, [...revoked], vault.key], [["private"], [ADA.id], null]);
+});
+
+test("signing out and in again replaces a host whose key is lost", async (t) => {
+  const { origin, vault } = withKeystore(t);
+  const { options, auth, revoked } = await scene(t, {}, origin);
+  auth.kill();
+  vault.key = null;
+  origin.stations.set("ada", new Station());
+  const restored = origin.openAuth(options);
+  (await restored.load()).client?.onStatus(() => {});
+  await origin.pass(1);
+  await Promise.all([restored.signOut(), origin.pass(6)]);
+  const client = await restored.signIn(AGAIN);
+  const [unsent] = await Promise.all([client.unsent(), origin.pass(5)]);
+  assert.deepEqual(
+    [unsent.map(({ text }) => text), options.enrol.mock.callCount(), [...revoked]],
+    [["private"], 2, [ADA.id]],
+  );
+});
+
+test("a sign-out keeps the outbox although the owner knows only how to erase everything", async (t) => {
+  const origin = new Origin(t);
+  const storage = origin.storage("ada");
+  const { openChannel } = storage;
+  const understood = (message: TabMessage) => {
+    const request = message.type === "call" && message.call.request;
+    if (request && request.type === "signOut")
+      Object.assign(request, { discard: request.erase, erasesReceived: false });
+    return message;
+  };
+  const open: typeof openChannel = (receive) => openChannel((message) => receive(understood(structuredClone(message))));
+  Object.assign(storage, { openChannel: open });
+  const owner = origin.open();
+  Object.assign(storage, { openChannel });
+  await owner.sync();
+  origin.store.records.set("any-other-table/1", encode([1, 1, "received earlier"]));
+  const { station, revoked, signOut } = await scene(t, {}, origin);
+  assert.deepEqual([owner.status.owner, await signOut()], [true, { discarded: 0, pending: 1 }]);
+  assert.equal(owner.status.state, "signed-out");
+  assert.doesNotMatch(origin.content, /received/);
+  station.isSilent = false;
+  await origin.pass(90);
+  assert.deepEqual([station.received, [...revoked]], [["private"], [ADA.id]]);
+});
+
+test("a record has format 2 exactly while a tab that knows only format 1 would destroy the outbox", async (t) => {
+  const { origin, station, auth, signOut } = await scene(t);
+  const read = (store: string, name: string) =>
+    JSON.parse(decodeText(origin.storage(store).store.records.get(name) ?? EMPTY));
+  const seen = new Set<string>();
+  origin.committed = () => {
+    const { format, ending, inherited, outboxes } = read("auth", "auth");
+    const profile = read("ada", "client");
+    seen.add(`auth ${format} ${!!(ending || inherited.length || outboxes.length)}`);
+    seen.add(`client ${profile.format} ${!!profile.intent?.erase}`);
+  };
+  await (await auth.signIn(AGAIN)).unsent();
+  await signOut();
+  station.isSilent = false;
+  await origin.pass(90);
+  assert.deepEqual([...seen].sort(), ["auth 1 false", "auth 2 true", "client 1 false", "client 2 true"]);
+});
 
 test("an explicit choice, or the deletion of the account, erases a waiting outbox", async (t) => {
   for (const isDeleted of [false, true]) {

@@ -235,6 +235,11 @@ export class Agent implements AsyncIterable<AgentEvent> {
     return this.receiver.acknowledgeAll(Array.isArray(events) ? events : [events as AgentEvent]);
   }
 
+  /** @internal Whether the host has ended for good, so that a new agent would not try again. */
+  get isExcluded(): boolean {
+    return this.driver.core.isExcluded;
+  }
+
   /** @internal */
   watchBacklog(): BacklogWatch {
     return new BacklogWatch(this.driver);

@@ -11,7 +11,7 @@ import type { Login } from "./status.js";
 
 /** The record's name and its value, which is JSON, are a stored format. */
 const NAME = "auth";
-const FORMAT = 1;
+const FORMAT = 2;
 /** A tab that has the lock for this many seconds is frozen. The store refuses its write once the lock is taken. */
 const LOCK_TIMEOUT = 3;
 
@@ -44,7 +44,7 @@ export interface Saved<L extends Login> {
 /** Return the changes for the current value, or null for none. */
 export type Change<L extends Login> = (saved: Saved<L>) => Partial<Saved<L>> | null;
 
-const NOBODY = { format: FORMAT, login: null, inherited: [], ending: null, outboxes: [], unrevoked: [] };
+const NOBODY = { format: 1, login: null, inherited: [], ending: null, outboxes: [], unrevoked: [] };
 
 export class AuthRecord<L extends Login> {
   /** `written` is called after each change. */
@@ -84,7 +84,10 @@ export class AuthRecord<L extends Login> {
         throw new RoamcastError("state", "the sign-in was saved by a later release; upgrade this package");
       const changes = change(before);
       if (!changes) return before;
-      const text = JSON.stringify({ ...before, ...changes });
+      const after = { ...before, ...changes };
+      // Format 1 cannot say that a host outlasts its login, so a tab that knows no other must leave such a record alone.
+      const format = after.ending || after.inherited.length || after.outboxes.length ? FORMAT : 1;
+      const text = JSON.stringify({ ...after, format });
       await store.commit(new Map([[NAME, encodeText(text)]]));
       this.written();
       if (changes.ending === null) await store.compact?.(); // the login may have held a token

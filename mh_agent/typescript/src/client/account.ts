@@ -19,7 +19,7 @@ import { asFailures, countPending, forSending } from "./unsent-records.js";
 /** The names of the client's records, whose values are JSON. They are a stored format. */
 const PROFILE = "client";
 const SENDS = "client-sends";
-const FORMAT = 1;
+const FORMAT = 2;
 
 export interface Identity {
   device: string;
@@ -39,7 +39,7 @@ interface Profile {
   intent?: SignOutIntent | undefined;
   isSignedIn: boolean;
   /** Set by a sign-out that has kept the key for the outbox, and until a later sign-in has had a session. */
-  departure?: { leave: boolean; hasLogin: boolean } | undefined;
+  departure?: { leave: boolean; hasLogin: boolean; isRemedy?: boolean | undefined } | undefined;
   /** The id of the latest login under which the host has had a session, if that login has inherited it. */
   heir?: string | undefined;
   /** Why the former host could not send its outbox. */
@@ -49,7 +49,7 @@ interface Profile {
 }
 
 const NEW: Profile = {
-  format: FORMAT,
+  format: 1,
   identity: null,
   signOut: { serial: 0, isErased: false },
   isSignedIn: false,
@@ -90,6 +90,8 @@ export class Account {
   async update(changes: Partial<Profile>, state: Records = new Map()): Promise<void> {
     await this.inTurn(async () => {
       const profile = { ...this.profile, ...changes };
+      // In format 1, an intent to erase includes the outbox.
+      profile.format = profile.intent?.erase ? FORMAT : 1;
       await this.store.commit(new Map(state).set(PROFILE, recordOf(profile)));
       this.profile = profile;
     });
@@ -124,7 +126,7 @@ export class Account {
   }
 
   /** Record a sign-out at `time`. The agent must not have had this account's records. */
-  async signOut({ erase: isErased, discard, leave, reference }: SignOutIntent, time: number): Promise<void> {
+  async signOut({ erase: isErased, discard, leave, reference, isRemedy }: SignOutIntent, time: number): Promise<void> {
     const { profile, records } = this;
     const { signOut: before, isSignedIn, identity } = profile;
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
@@ -138,6 +140,7 @@ export class Account {
     const departure = {
       leave: leave || (this.isDeparting && !!profile.departure?.leave),
       hasLogin: !!this.setup.options.checkLogin,
+      isRemedy: isRemedy || (this.isDeparting && profile.departure?.isRemedy),
     };
     await this.replace({ ...ended, identity, departure }, forSending(records));
   }
@@ -188,8 +191,13 @@ export class Account {
   }
 }
 
+export function isDamaged(error: unknown): boolean {
+  return error instanceof RoamcastError && error.code === "state";
+}
+
+/** This includes a missing key, which a keystore that is locked may yet return. */
 export function isUnreadable(error: unknown): boolean {
-  return error instanceof RoamcastError && (error.code === "state" || error.code === "bad-credential");
+  return isDamaged(error) || (error instanceof RoamcastError && error.code === "bad-credential");
 }
 
 /** Replace everything in a store, even if it is damaged. */

@@ -23,7 +23,9 @@ export interface SendRequest {
 
 export interface SignOutRequest {
   type: "signOut";
+  /** Between tabs, this permits erasing everything, so a sign-out that keeps the outbox has `erasesReceived` instead. */
   erase: boolean;
+  erasesReceived?: boolean | undefined;
   discard?: boolean | undefined;
   leave: boolean;
   timeout: number;
@@ -74,6 +76,13 @@ export interface SignOutIntent {
   discard?: boolean | undefined;
   leave: boolean;
   reference?: number | undefined;
+  /** Whether the status said that the key is refused or missing. The sign-out is then the user's remedy for that. */
+  isRemedy?: boolean | undefined;
+}
+
+/** Return whether a sign-out has erased as much as the request asks for. */
+export function fulfils({ isErased }: SignOut, { erase }: SignOutRequest): boolean {
+  return isErased || !erase;
 }
 
 /** Return the seconds for which a tab may still run the client's agent. Only one that was running at `since` may do so. */

@@ -33,7 +33,8 @@ export async function revocationOf(
     throwIfAborted(signal);
     if (typeof answer?.reason === "string") return answer;
     const { ended, problem } = agent.status;
-    if (ended === "gone" || (ended === "revoked" && !ask)) return { reason: String(problem) };
+    // Before WELCOME, a station also says `revoked` of a key that it does not know yet.
+    if (ended === "gone" || (ended === "revoked" && agent.isExcluded && !ask)) return { reason: String(problem) };
     if (ended) throw new RoamcastError("ended", String(problem)); // only a new agent would try again
     await pause(timers, retryDelay(attempts + 1), signal);
   }
@@ -47,8 +48,8 @@ export function isUntried({ profile }: Account, login: LoginFacts | undefined): 
 /**
  * Return why a host from an earlier sign-in has ended, or null if it stays.
  *
- * If the backend cannot be asked, a refusal before the first session counts. The user would otherwise have no way to a
- * new host, and a forged refusal only turns the pending messages into failed ones.
+ * A refusal in the handshake proves nothing. If the backend cannot be asked, it counts only where the user has already
+ * answered it by signing out and in again, because that user has no other way to a new host.
  */
 export async function endOfInherited(
   agent: Agent,
@@ -58,7 +59,8 @@ export async function endOfInherited(
   signal: AbortSignal,
 ): Promise<Revocation | null> {
   const isRefused = ({ state, keyRefused, ended } = agent.status) =>
-    ended === "gone" || (keyRefused && state !== "attaching");
+    ended === "gone" ||
+    (keyRefused && state !== "attaching" && (agent.isExcluded || !!account.profile.departure?.isRemedy));
   const firstAttempt = async () => {
     if (!isUntried(account, login)) return null;
     const isDecided = () => agent.status.state === "open" || (!login?.checkRevoked && isRefused());

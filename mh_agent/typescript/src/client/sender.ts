@@ -9,7 +9,7 @@ import type { Agent } from "../agent/agent.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
-import { Account, isUnreadable } from "./account.js";
+import { Account, isDamaged } from "./account.js";
 import { PING_MS, PINGS_MAX } from "./election.js";
 import type { Activity, Channel, ErasableStore, Setup } from "./environment.js";
 import type { TabMessage } from "./protocol.js";
@@ -100,7 +100,8 @@ export class Sender {
       } catch (error) {
         const problemCode = error instanceof RoamcastError ? error.code : "platform";
         const isInterrupted = signal.aborted || (error as Error | null)?.name === "AbortError";
-        if (!isInterrupted) this.report({ problem: messageOf(error), problemCode });
+        // The agent's own status has the better code for its end.
+        if (!isInterrupted && problemCode !== "ended") this.report({ problem: messageOf(error), problemCode });
         failures = isInterrupted ? 0 : failures + 1;
       } finally {
         this.hasLock = false;
@@ -144,7 +145,7 @@ export class Sender {
     try {
       agent = await account.openAgent(account.agentStore(), false);
     } catch (error) {
-      if (isUnreadable(error)) return { reason: messageOf(error) };
+      if (isDamaged(error)) return { reason: messageOf(error) };
       throw error;
     }
     this.agent = agent;

@@ -5,7 +5,7 @@ import type { BacklogWatch } from "../agent/backlog-watch.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
-import { Account, isUnreadable } from "./account.js";
+import { Account, isDamaged, isUnreadable } from "./account.js";
 import { adopt, eraseFormer } from "./adoption.js";
 import { Delivery } from "./delivery.js";
 import { enrol } from "./enrolment.js";
@@ -22,6 +22,7 @@ import { retryDelay, stillRunning, within } from "./time-limits.js";
 const STABLE_MS = 30_000;
 /** Seconds for which a sign-out waits for a state that a tab still uses with `open`. */
 const FORMER_STORE_TIMEOUT = 10;
+const KEY_PROBLEMS: SharedStatus["problemCode"][] = ["key-refused", "revoked", "gone", "bad-credential"];
 
 /** What an owner needs from its own tab. */
 export interface OwningTab {
@@ -34,6 +35,8 @@ export interface OwningTab {
   readonly device: string | null;
   /** Return false, and end the client, if the user has signed out since it started or `isAllowed` is false. */
   admit(signOut: SignOut, isAllowed: boolean): boolean;
+  /** Survive a sign-out that has erased less than a call of this tab asks for, so that the next owner does the rest. */
+  outlast(signOut: SignOut): void;
   /** Return whether the tab may send the outbox for a sign-out that another owner has begun while it was running. */
   continues(intent: SignOutIntent): boolean;
 }
@@ -127,13 +130,16 @@ export class Supervisor {
   }
 
   /** Save the intent, so that any later owner completes the sign-out, and stop. */
-  beginSignOut({ erase, discard, leave, timeout, joins, reference }: Omit<SignOutRequest, "type">): void {
+  beginSignOut(request: SignOutRequest): void {
+    const { discard, leave, timeout, joins, reference } = request;
+    const erase = request.erase || !!request.erasesReceived;
+    const isRemedy = this.intent ? this.intent.isRemedy : KEY_PROBLEMS.includes(this.status.problemCode);
     const now = Date.now();
     const asked = { since: now, until: now + 1000 * timeout, erase, discard, leave };
     const begun = this.intent ?? asked;
     const until = joins ? begun.until : Math.min(begun.until, asked.until);
     const flags = { erase: erase || begun.erase, discard: discard || begun.discard, leave: leave || begun.leave };
-    const intent = { since: begun.since, until, ...flags, reference: reference ?? this.intent?.reference };
+    const intent = { since: begun.since, until, ...flags, isRemedy, reference: reference ?? this.intent?.reference };
     if (isSame(intent, this.intent)) return;
     this.intent = intent;
     this.writable?.update({ intent }).catch(() => {}); // `completeSignOut` reports a store that cannot be written
@@ -217,6 +223,7 @@ export class Supervisor {
     const isEnrolled = isSignedIn && !!identity?.credential;
     const isAllowed = isEnrolled || !setup.environment.isServiceWorker || this.tab.isSigningOut;
     throwIfAborted(signal);
+    if (!isSignedIn) this.tab.outlast(signOut);
     if (!this.tab.admit(signOut, isAllowed)) return this.stop();
     this.account = this.writable = account;
     if (intent) {
@@ -243,8 +250,9 @@ export class Supervisor {
     const { openChannel } = setup.environment;
     const state = openChannel ? account.agentStore() : withoutSpentKeys(account.agentStore(), () => this.tab.isSending);
     const agent = await account.openAgent(state, suspended).catch((error) => {
-      if (!(isInherited && isUntried(account, login) && isUnreadable(error))) throw error;
-      this.revocation = { reason: causeOf(messageOf(error)) }; // a new sign-in is the remedy for a damaged state
+      const isLost = isDamaged(error) || (isUnreadable(error) && account.profile.departure?.isRemedy);
+      if (!(isInherited && isUntried(account, login) && isLost)) throw error;
+      this.revocation = { reason: causeOf(messageOf(error)) };
     });
     if (!agent) return;
     const hostEnded = isInherited ? endOfInherited(agent, account, login, setup.timers, signal) : Promise.resolve(null);

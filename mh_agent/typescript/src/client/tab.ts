@@ -15,6 +15,7 @@ import {
   type Announcement,
   type Answer,
   type Call,
+  fulfils,
   type Request,
   type SignOut,
   type SignOutIntent,
@@ -149,6 +150,11 @@ export class Tab implements Candidate {
     return false;
   }
 
+  outlast(signOut: SignOut): void {
+    const isOpen = ({ request }: Call) => request.type === "signOut" && !fulfils(signOut, request);
+    if ([...this.calls.values()].some(isOpen)) this.signOut = signOut;
+  }
+
   continues(intent: SignOutIntent): boolean {
     if (this.hasContinuedSignOut || !secondsToSend(intent, this.createdAt)) return false;
     this.hasContinuedSignOut = true; // or an erasure that keeps failing would be repeated without a pause
@@ -244,10 +250,12 @@ export class Tab implements Candidate {
   private forward(call: OpenCall): void {
     if (!this.announcement) return;
     const { term, account } = this.announcement;
-    const { id, request, triedAt } = call;
-    const isRepeated =
-      request.type === "signOut" && request.reference && request.reference === account?.signOut.reference;
-    if (isRepeated && account) return void this.admit(account.signOut, false);
+    let { id, request, triedAt } = call;
+    if (request.type === "signOut") {
+      const isRepeated = request.reference && request.reference === account?.signOut.reference;
+      if (isRepeated && account && fulfils(account.signOut, request)) return void this.admit(account.signOut, false);
+      request = { ...request, erase: !!request.discard, erasesReceived: request.erase };
+    }
     call.triedAt ??= account?.sends ?? Number.POSITIVE_INFINITY;
     const sent = { id, request, triedAt, newest: this.newestCall, serial: this.signOut?.serial };
     this.election?.tellOwner({ type: "call", term, call: sent });
@@ -256,6 +264,8 @@ export class Tab implements Candidate {
   private answered({ id, value, error }: Answer): void {
     const call = this.calls.get(id);
     if (!call) return;
+    if (!error && call.request.type === "signOut" && !fulfils(value as SignOut, call.request))
+      return void this.outlast(value as SignOut);
     this.calls.delete(id);
     if (error) call.reject(unpackError(error));
     else call.resolve(value);

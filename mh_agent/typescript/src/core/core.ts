@@ -100,6 +100,10 @@ export class Core {
     return Math.min(session.nextDeadline, statusAt, reconnectAt);
   }
 
+  get isExcluded(): boolean {
+    return this.exclusion?.key === this.enrolment.publicKey;
+  }
+
   runTimers(): void {
     const { liveness } = this.host;
     this.host.expireUnsent();
