@@ -196,6 +196,67 @@ test("a drain yields without waiting, and is complete only when its parked event
   assert.deepEqual([drain.complete, drain.problem], [true, null]);
 });
 
+test("a drain whose events go to a pool is complete although later events are always unfinished", async (t) => {
+  warnings(t);
+  const time = new Time(t);
+  const { agent, socket } = await attached(t);
+  const [drain, events] = [agent.drain({ timeout: 10 }), [] as AgentEvent[]];
+  const loop = (async () => {
+    for await (const event of drain) events.push(event);
+  })();
+  await socket.say(many(0, 1));
+  for (let n = 0; n < 2; n++) await socket.say(pong(1));
+  for (let at = 1; at < 8 && !socket.isClosed; at++) {
+    await socket.say(many(at, 1));
+    await events[at - 1]?.ack();
+    await socket.say(pong(at + 1));
+  }
+  assert.deepEqual([drain.complete, drain.problem], [true, null]);
+  await time.pass(10);
+  await loop;
+});
+
+test("a program that forgets ack holds a bounded number of events, although each session grants a window", async (t) => {
+  warnings(t);
+  const time = new Time(t);
+  const { agent, platform } = await attached(t);
+  const events: AgentEvent[] = [];
+  for (let session = 0; session < 3; session++) {
+    if (session) {
+      agent.suspend();
+      await settle();
+      await time.pass(3);
+      agent.resume();
+      await settle();
+      await platform.socket.welcome(events.length);
+    }
+    await platform.socket.say(many(events.length, 512));
+    events.push(...(await agent.receiveMany(512)));
+  }
+  assert.equal(events.length, 1512);
+  await idle(time, platform.socket, 31, 1536);
+  assert.match(String(agent.status.problem), /^delivery has stopped/);
+  await agent.ack(events);
+  assert.equal((await agent.receiveMany(512)).length, 24);
+});
+
+for (const [what, count, size, isReported] of [
+  ["has room for the largest message", 2, 140_000, false],
+  ["is full in bytes", 4, 200_000, true],
+] as const) {
+  test(`a window that ${what} raises no alarm once nothing is waiting`, async (t) => {
+    warnings(t);
+    const time = new Time(t);
+    const { agent, socket } = await attached(t);
+    for (let at = 0; at < count; at++) await socket.say(many(at, 1, new Uint8Array(size)));
+    await agent.receiveMany(count);
+    await idle(time, socket, 31, count + 1);
+    assert.equal(!!agent.status.problem, isReported);
+    await idle(time, socket, 90, count);
+    assert.equal(agent.status.problem, null);
+  });
+}
+
 const CAUSES: Record<string, (agent: Agent, socket: ScriptedSocket) => unknown> = {
   "a station": (agent) => agent.networkChanged(),
   "queued messages to be sent": (agent) => agent.send("bob", "x"),

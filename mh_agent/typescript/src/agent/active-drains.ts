@@ -31,7 +31,6 @@ export class ActiveDrains {
     this.running++;
     return {
       condition: progress.next,
-      took: (number) => progress.awaitThrough(number),
       end: async (isAtEnd) => {
         progress.stop();
         result.complete = isAtEnd && progress.isComplete;

@@ -58,10 +58,6 @@ export class DrainProgress {
     this.prober.clear();
   }
 
-  awaitThrough(number: number): void {
-    this.awaited = Math.max(this.awaited, number);
-  }
-
   /** The number of acknowledgements that an unfinished drain lacks. */
   get missing(): number {
     return this.isComplete || this.confirmation ? 0 : this.driver.core.acknowledgements.held;
@@ -91,7 +87,7 @@ export class DrainProgress {
       if (!this.isPassed) {
         if (!this.isAnswered(this.backlog) || !this.backlog.isAcknowledged || host.inbox.hasOlderEntries) return "take";
         this.isPassed = true;
-        this.awaitThrough(acknowledgements.newest);
+        this.awaited = acknowledgements.newest; // later events would keep a pool's drain from ever ending
       }
       if (!acknowledgements.isFinishedThrough(this.awaited)) return "take";
       this.isFlushed = flushCondition(this.driver);

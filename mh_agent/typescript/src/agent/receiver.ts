@@ -13,8 +13,6 @@ export type ReadCondition = () => "take" | "wait" | "end";
 /** The loop of one drain, which ends by itself. Of all such loops, only one at a time has an event. */
 export interface DrainLoop {
   condition: ReadCondition;
-  /** Called with the number of each event that the drain takes. */
-  took(number: number): void;
   /** `isAtEnd` is false if the loop was left or has failed. */
   end(isAtEnd: boolean): Promise<void>;
 }
@@ -181,7 +179,6 @@ export class Receiver {
     }
     return this.driver.run((core) => {
       const batch = core.acknowledgements.take(limit);
-      for (const { delivery } of batch) drain?.took(delivery.number);
       if (batch.length) {
         this.isInTransit = true;
         this.turn = drain ?? this.turn;

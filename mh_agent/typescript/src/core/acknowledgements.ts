@@ -8,7 +8,7 @@
 import { countedSize } from "../wire/encode.js";
 import type { Core } from "./core.js";
 import type { Delivery, Durable, Inbox } from "./inbox.js";
-import { Parking } from "./parking.js";
+import { EVENTS_MAX, Parking } from "./parking.js";
 import { NEVER, SECOND } from "./settings.js";
 
 /** The time without a delivery or an acknowledgement after which a stopped delivery is reported. */
@@ -67,7 +67,7 @@ export class Acknowledgements {
     if (!session || context.now < this.nextDeadline) return;
     this.checkedAt = context.now;
     const { entries, bytes } = this.inWindow();
-    if (entries && session.isWindowTight(bytes) && !this.isBlocked) session.probe();
+    if (entries && session.isWindowTight(bytes)) session.probe();
   }
 
   /** Whether unacknowledged events have long stopped the delivery. */
@@ -75,7 +75,7 @@ export class Acknowledgements {
     const { session, context } = this.core;
     if (!session || context.now < this.progressAt + BLOCKED_AFTER || this.returned.length) return false;
     const { entries, bytes } = this.inWindow();
-    return this.parking.isFull || (entries > 0 && session.isWindowFull(entries, bytes));
+    return this.isSaturated || (entries > 0 && session.isWindowFull(entries, bytes));
   }
 
   /** Return up to `limit` events. Each stays unfinished until `acknowledge`, unless it is live. */
@@ -128,6 +128,12 @@ export class Acknowledgements {
     return batch.filter(({ isWithdrawn }) => !isWithdrawn);
   }
 
+  /** Whether no new event may be delivered. The window is no bound, because each session grants a new one. */
+  private get isSaturated(): boolean {
+    const window = this.core.session?.welcome.windowEntries ?? NEVER;
+    return this.parking.isFull || this.unparked.size + this.parking.events.size >= EVENTS_MAX + window;
+  }
+
   private next(): Taken | null {
     for (let first = this.returned[0]; first; first = this.returned[0]) {
       if (this.isInDoubt(first.delivery)) return null;
@@ -135,7 +141,7 @@ export class Acknowledgements {
       if (!this.hasExpired(first.delivery)) return first;
       this.skip(first);
     }
-    const taken = this.parking.isFull ? null : this.core.take();
+    const taken = this.isSaturated ? null : this.core.take();
     if (taken && taken.delivery.type !== "live") {
       this.newest = taken.delivery.number;
       this.unparked.set(this.newest, taken.delivery);

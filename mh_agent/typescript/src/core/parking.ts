@@ -10,7 +10,7 @@ import type { Durable } from "./inbox.js";
 import type { Notice } from "./notices.js";
 import type { State, Table } from "./state.js";
 
-const EVENTS_MAX = 1000;
+export const EVENTS_MAX = 1000;
 const BYTES_MAX = 8 << 20;
 
 type Stored = { item: Item; isOwn: boolean; isRetained: boolean } | Pick<Notice, "type" | "sub" | "topic">;

@@ -67,9 +67,9 @@ export class Session {
     return isWaiting ? `the station accepts no messages: ${liveness.waiting?.reason}` : null;
   }
 
-  /** Whether the next message may not fit beside these bytes. The factor allows for what else a station counts. */
+  /** Whether the next message may not fit beside these bytes. */
   isWindowTight(bytes: number): boolean {
-    return 2 * (bytes + this.welcome.messageBytesMax) > (this.options?.windowBytes ?? NEVER);
+    return bytes + this.welcome.messageBytesMax > (this.options?.windowBytes ?? NEVER);
   }
 
   /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
