@@ -60,7 +60,14 @@ internal class Acknowledgements(private val core: Core) {
             val session = core.session ?: return false
             if (context.now < progressAt + BLOCKED_AFTER || returned.isNotEmpty()) return false
             val sizes = sizesInWindow()
-            return parking.isFull || (sizes.isNotEmpty() && session.isWindowFull(sizes.size, sizes.sum()))
+            return isSaturated || (sizes.isNotEmpty() && session.isWindowFull(sizes.size, sizes.sum()))
+        }
+
+    /** Whether no new event may be delivered. The window is no bound, because each session grants a new one. */
+    private val isSaturated: Boolean
+        get() {
+            val window = core.session?.welcome?.windowEntries ?: return parking.isFull
+            return parking.isFull || unparked.size + parking.events.size - PARKED_EVENTS_MAX >= window
         }
 
     fun runTimers() {
@@ -68,7 +75,7 @@ internal class Acknowledgements(private val core: Core) {
         if (session == null || context.now < nextDeadline) return
         checkedAt = context.now
         val sizes = sizesInWindow()
-        if (sizes.isNotEmpty() && session.isWindowTight(sizes.sum()) && !isBlocked) session.probe()
+        if (sizes.isNotEmpty() && session.isWindowTight(sizes.sum())) session.probe()
     }
 
     fun isFinishedThrough(number: Long): Boolean = (oldest?.number ?: NEVER) > number
@@ -117,7 +124,7 @@ internal class Acknowledgements(private val core: Core) {
             val first = returned.removeAt(0)
             if (hasExpired(first.delivery)) skip(first) else return first
         }
-        val (delivery, isRedelivered) = (if (parking.isFull) null else core.take()) ?: return null
+        val (delivery, isRedelivered) = (if (isSaturated) null else core.take()) ?: return null
         if (delivery !is Delivery.OfLive) {
             newest = delivery.number
             unparked[newest] = delivery

@@ -4,7 +4,7 @@ import roamcast.wire.Elements
 import roamcast.wire.Item
 import roamcast.wire.Kind
 
-private const val EVENTS_MAX = 1000
+internal const val PARKED_EVENTS_MAX = 1000
 private const val BYTES_MAX = 8 shl 20
 
 /**
@@ -26,7 +26,7 @@ internal class Parking(private val state: State) {
     }
 
     /** Whether no new event may be delivered. [park] never refuses, because an acknowledgement must not fail. */
-    val isFull: Boolean get() = events.size >= EVENTS_MAX || bytes >= BYTES_MAX
+    val isFull: Boolean get() = events.size >= PARKED_EVENTS_MAX || bytes >= BYTES_MAX
 
     fun park(delivery: Delivery) {
         saved[base + delivery.number] = delivery

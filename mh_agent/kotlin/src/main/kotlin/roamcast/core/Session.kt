@@ -81,8 +81,8 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
             else -> liveness.waiting?.let { "the station accepts no messages: ${it.reason}" }
         }
 
-    /** Whether the next message may not fit beside these bytes. The factor allows for what else a station counts. */
-    fun isWindowTight(bytes: Long): Boolean = 2 * (bytes + welcome.messageBytesMax) > (options?.windowBytes ?: NEVER)
+    /** Whether the next message may not fit beside these bytes. */
+    fun isWindowTight(bytes: Long): Boolean = bytes + welcome.messageBytesMax > (options?.windowBytes ?: NEVER)
 
     /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
     fun isWindowFull(entries: Int, bytes: Long): Boolean {

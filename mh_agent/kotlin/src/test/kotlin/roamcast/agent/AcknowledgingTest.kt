@@ -184,6 +184,34 @@ class AcknowledgingTest {
     }
 
     @Test
+    fun `a program that forgets ack holds a bounded number of events, however many windows it gets`() = agentTest {
+        station.mail(*Array(1024) { "first window" })
+        val agent = attached()
+        val events = agent.next(1024)
+        station.mail(*Array(1001) { "later windows" })
+        agent.next(1000)
+        val next = begin { agent.events().first() }
+        agent.settle()
+        assertTrue(next.isActive)
+        events.first().ack()
+        assertEquals("later windows", next.await().bodyText)
+    }
+
+    @Test
+    fun `a window with room for the largest message is not reported as full`() = agentTest {
+        station.mail(*Array(2) { "x".repeat(140_000) })
+        val agent = attached()
+        agent.next(2)
+        station.withheld = 1
+        repeat(2) {
+            sleep(31.seconds)
+            agent.settle()
+        }
+        assertNull(agent.status.value.problem)
+        assertEquals(emptyList(), logged)
+    }
+
+    @Test
     fun `unfinished events that stop nothing are no problem`() = agentTest {
         station.mail(*Array(4) { "x".repeat(200_000) })
         val agent = attached()
