@@ -803,6 +803,7 @@ class Agent:
 
         Raises:
             StateWriteError: The final acknowledgements could not be saved. The agent is closed nevertheless.
+            LocalProtocolError: A `reader` block has acknowledged an event too early, and has not raised that error.
         """
         if self._driver.is_inherited:
             return

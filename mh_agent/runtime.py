@@ -95,6 +95,8 @@ class Runtime:
         finally:
             self.log_missing_acks()
             driver.stop()
+        if request.exception is None:
+            self.blocks.raise_remaining()
 
     def log_missing_acks(self) -> None:
         """Warn, once, of the events that the application leaves unacknowledged."""

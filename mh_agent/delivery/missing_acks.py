@@ -67,7 +67,11 @@ class MissingAcks:
 
 
 def summary(tickets: list[Ticket]) -> str:
-    """Count events and name the first, without its content."""
-    event = event_of(tickets[0].content)
-    oldest = f"the message {printable(event.key_text)}" if isinstance(event, Message) else f"a {type(event).__name__}"
-    return f"{len(tickets)} in all; the oldest is {oldest}"
+    """Count events and name the first."""
+    return f"{len(tickets)} in all; the oldest is {name_of(tickets[0])}"
+
+
+def name_of(ticket: Ticket) -> str:
+    """Name an event without its content."""
+    event = event_of(ticket.content)
+    return f"the message {printable(event.key_text)}" if isinstance(event, Message) else f"a {type(event).__name__}"

@@ -66,8 +66,10 @@ class Blocks:
         try:
             yield
             self.raise_error(block)
-        except BaseException:
+        except BaseException as error:
             block.has_failed = True
+            if isinstance(error, LocalProtocolError):  # the error of the `ack` itself has reached the block
+                self._errors.pop(block.owner, None)
             raise
         finally:
             block.is_running = False
@@ -82,6 +84,12 @@ class Blocks:
     def has_error(self, block: Block) -> bool:
         """Return whether `raise_error` would raise."""
         return block.owner in self._errors
+
+    def raise_remaining(self) -> None:
+        """Raise an error that no block has raised, because none has followed."""
+        texts, self._errors = list(self._errors.values()), WeakKeyDictionary()
+        if texts:
+            raise LocalProtocolError(texts[0])
 
     def raise_error(self, block: Block) -> None:
         """Raise LocalProtocolError, once, if `set_error` has asked for that."""

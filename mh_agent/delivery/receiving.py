@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.delivery.acknowledgements import Acknowledgements, Request, Ticket
-from roamcast.mh_agent.delivery.missing_acks import MissingAcks
+from roamcast.mh_agent.delivery.missing_acks import MissingAcks, name_of
 from roamcast.mh_agent.delivery.readers import Block, Blocks, current_caller
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
@@ -194,15 +194,17 @@ class Receiver:
         driver = self._driver
         with driver.lock:
             passed = [ticket for ticket in tickets if ticket.passed_by is not None]
-            too_early = [one.request.block for one in passed if one.passed_by is not (caller or current_caller())]
+            too_early = [ticket for ticket in passed if ticket.passed_by is not (caller or current_caller())]
             if not driver.stopped:
                 self._acks.finish(tickets)
                 driver.tick(self._advance)
             if too_early:
-                for block in filter(None, too_early):
-                    self.blocks.set_error(block, PASSED)
+                for ticket in too_early:
+                    if (block := ticket.request.block) is not None and not self.blocks.has_error(block):
+                        self.blocks.set_error(block, PASSED)
+                        # A pool may swallow the error, and the block may be over.
+                        _log.error("%s: %s (%s)", driver.name, PASSED, name_of(ticket))
                 driver.notify()
-                _log.error("%s: %s", driver.name, PASSED)  # a pool may swallow the error, and the block may be over
                 raise LocalProtocolError(PASSED)
             driver.require_open()
             driver.require_saved()

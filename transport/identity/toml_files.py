@@ -26,7 +26,7 @@ NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d{2}|655[0-2]\d|6553[0-5])"
 ENDPOINT: Final = re.compile(rf"tcp://[^\s/]{{1,240}}:{PORT}")
-NAME_WANTED: Final = "a name of at most 64 letters, digits, '.', '_' or '-', the first a letter or digit"
+NAME_WANTED: Final = "a name of at most 64 ASCII letters, digits, '.', '_' or '-', the first a letter or digit"
 ENDPOINT_WANTED: Final = "of the form tcp://ADDRESS:PORT, PORT from 1 to 65535"
 ERROR_POSITION: Final = re.compile(r"\(at [a-z0-9, ]+\)$")
 

@@ -135,7 +135,8 @@ def test_a_phone_enrols_and_talks_to_the_database_until_ctrl_c(start, home, data
         inbox = until(lambda: query(database, "SELECT sender, body FROM roamcast.inbox"), "the inbox row")
         assert inbox == [("phone-1", b"question")]
         query(database, "SELECT roamcast.send('phone-1', 'answer')")
-        assert phone.receive(TIMEOUT_S).body == b"answer"
+        with phone.reader():
+            assert phone.receive(TIMEOUT_S).body == b"answer"
     assert post(variables, "hosts/phone-1/revoke").is_success
     assert post(variables, "hosts/backend/revoke").status_code == 403
 

@@ -225,6 +225,16 @@ def test_that_error_reaches_the_next_block_of_a_loop_and_the_log(loaded, caplog)
         take(agent)
 
 
+def test_close_raises_that_error_if_no_block_follows(loaded, caplog):
+    with pytest.raises(LocalProtocolError, match=PASSED), loaded() as agent, ThreadPoolExecutor(1) as pool:
+        with agent.reader():
+            events = agent.receive_many(3, 10)
+        for event in events:
+            pool.submit(event.ack)
+    [line] = caplog.messages
+    assert line.endswith("(the message bob/7/1)")
+
+
 def test_a_timely_ack_and_one_of_the_block_itself_are_no_error(loaded, saved_state):
     agent = loaded()
     with ThreadPoolExecutor(1) as pool, agent.reader():

@@ -60,6 +60,7 @@ export function readCredential(
 }
 
 function parsed(text: string): Record<string, unknown> {
+  if (text.includes("\0")) throw invalid("it contains zero characters; decode the file as UTF-16, or save it as UTF-8");
   try {
     return parse(text.replace(/^\ufeff/, ""));
   } catch {
