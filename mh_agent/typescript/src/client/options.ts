@@ -44,7 +44,7 @@ export interface ClientOptions
   checkLogin?: (() => Promise<LoginFacts>) | undefined;
 }
 
-/** @internal What a client knows of its login, under `Auth`. */
+/** What a client knows of its login, under `Auth`. */
 export interface LoginFacts {
   id: string;
   /** Whether it has taken over the host of an earlier login. */
