@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from roamcast.mh_agent import clock
@@ -175,14 +174,14 @@ class Receiver:
 
     # ---- acknowledging ----
 
-    def acknowledge(self, events: Iterable[Event], caller: Caller) -> None:
+    def acknowledge(self, events: list[Event], caller: Caller) -> None:
         """Finish events with one write. Raises AgentClosed, StateWriteError, LocalProtocolError."""
-        on_ack, tickets = self._on_ack, []
-        for event in events:
-            if event._acknowledge is on_ack:
-                tickets.append(event._token)
-            else:
-                event.ack()
+        on_ack = self._on_ack
+        tickets = [event._token for event in events if event._acknowledge is on_ack]
+        if len(tickets) < len(events):
+            for event in events:
+                if event._acknowledge is not on_ack:  # it is live, made by a test, or from another agent
+                    event.ack()
         if tickets:
             self._finish(tickets, caller)
 
