@@ -26,13 +26,12 @@ import threading
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar, cast
+from typing import Final, Protocol, TypeVar, cast
 
 import cbor2
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.callbacks import ReceiptCallbacks, StatusCallback
-from roamcast.mh_agent.delivery.missing_acks import MissingAcks
 from roamcast.mh_agent.errors import AgentClosed, StateOpenError, StateWriteError
 from roamcast.mh_agent.network.route_options import RouteOptions
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback, Receipts, ReceiptState
@@ -77,6 +76,20 @@ _WARNINGS: Final = ("bad-frame", "station-too-old", "replaced", "state-lost", "e
 _log = logging.getLogger("roamcast.mh_agent.agent")
 
 
+class AckWatch(Protocol):
+    """Notices missing acknowledgements; see `delivery/missing_acks.py`."""
+
+    @property
+    def next_wakeup(self) -> int | None:
+        """The time at which `check` is due."""
+
+    def check(self, core: AgentCore, now: int) -> None:
+        """Take part in a tick of the thread."""
+
+    def problem(self, core: AgentCore) -> str | None:
+        """Return a problem for the status."""
+
+
 class Driver:
     """The core, the state, the lock and the thread of one agent. It does nothing until `start`."""
 
@@ -88,7 +101,7 @@ class Driver:
         journal: Path | None,
         deferred: bool,
         route_options: RouteOptions,
-        missing_acks: MissingAcks,
+        missing_acks: AckWatch,
     ) -> None:
         # These load pyzmq and the codecs, which a program needs only once it creates an agent.
         from roamcast.mh_agent.network.linger import Linger
