@@ -13,7 +13,8 @@ def test_every_quoted_message_exists() -> None:
     page = (ROOT / "docs" / "reference" / "troubleshooting.md").read_text()
     first_cells = re.findall(r"^\| (`.*?`) \|", page, re.MULTILINE)
     quoted = {text for cell in first_cells for text in re.findall(r"`(.*?)`", cell)}
-    sources = [path for folder in ("mss_station", "transport", "middleware") for path in (ROOT / folder).rglob("*.py")]
+    folders = ("mss_station", "transport", "middleware", "mh_agent/delivery")
+    sources = [path for folder in folders for path in (ROOT / folder).rglob("*.py")]
     strings = "\n".join(
         node.value
         for path in sources
