@@ -73,14 +73,15 @@ def test_every_socket_works(make_group: MakeGroup, dns: Any, host: str, bind: st
     assert join(group, addresses(host, bind)) == 0
     s2 = group.start("s2")
     assert join(group, addresses(host, bind), "s3") == 0
-    group.start("s3")
+    s3 = group.start("s3")
     until(lambda: link(s1)["linked"] and link(s2)["linked"], "linked both ways", 40)
     until(lambda: s2.station._engine.peers.live._clocks._peers, "a clock on the live connection")
     card = read_station(s1.path).info
     group.host(group.enrol("ann"), 1, replace(card, hosts=card.hosts.replace(host, numeric))).attach()
+    # While s1 reconnects with its new keys, s2 has a quorum for a new name only with s3.
+    until(lambda: s2.status()["group"]["serving"] and s3.status()["group"]["serving"], "s2 and s3 serve hosts", 40)
     assert main(["keys", "rotate", str(s1.path)]) == 0
     until(lambda: s1.status()["rotation_waits_for"] is None, "the new keys are in use", 40)
-    until(lambda: s2.status()["group"]["serving"], "s2 serves hosts")
     group.enrol("bob", at="s2")
     try:
         until(lambda: group.knows("s1", "bob") and link(s1)["linked"] and link(s2)["linked"], "linked again", 40)
