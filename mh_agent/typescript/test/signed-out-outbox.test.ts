@@ -198,6 +198,26 @@ test("a temporary refusal does not end a signed-out host", async (t) => {
   assert.deepEqual([station.received, [...revoked], auth.status.outboxes], [["private"], [ADA.id], []]);
 });
 
+test("the outbox of a replaced host says why it waits, and its user gets the text back", async (t) => {
+  const { origin, station, auth, client, revoked, signOut } = await scene(t, { checkRevoked: async () => null });
+  [station.isSilent, station.ignoresData] = [false, true];
+  station.say([15, 0]);
+  await origin.pass(1);
+  const { problem } = client.status;
+  await signOut();
+  await origin.pass(600);
+  const expected = { user: "ada", pending: 1, failed: 0, problem, problemCode: "replaced" };
+  assert.deepEqual([auth.status.outboxes, revoked.size], [[expected], 0]);
+  station.ignoresData = false;
+  const again = await auth.signIn(AGAIN);
+  again.onStatus(() => {});
+  await origin.pass(5);
+  assert.equal(again.status.problemCode, "replaced");
+  await Promise.all([again.rejoin(), origin.pass(10)]);
+  const unsent = (await again.unsent()).map(({ state, text }) => [state, text]);
+  assert.deepEqual([unsent, revoked.size], [[["unknown", "private"]], 0]); // it was in transit
+});
+
 for (const hasSignedOut of [false, true]) {
   for (const fault of ["revoked", "bad-credential"]) {
     test(`an inherited host outlasts the problem ${fault}${hasSignedOut ? ", after a sign-out" : ""}`, async (t) => {

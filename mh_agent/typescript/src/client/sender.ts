@@ -158,10 +158,12 @@ export class Sender {
         this.report({ pending, failed: listed.length - pending });
       };
       unsent.changes.add(() => void count().catch(() => {})); // the agent has stopped
-      agent.onStatus(({ state, problem, ended, keyRefused }) => {
-        if (state === "off" || state === "attaching") return;
+      const follow = ({ state, problem, ended, keyRefused } = agent.status) => {
+        if (agent !== this.agent || state === "off" || state === "attaching") return;
         this.report({ problem, problemCode: keyRefused ? "key-refused" : (ended ?? (problem ? "link" : null)) });
-      });
+      };
+      agent.onStatus(follow);
+      if (agent.status.ended) follow(); // a host that was replaced has ended before its agent opens
       const sent = agent.waitFor(() => !agent.status.outbox, { signal }).then((isSent) => isSent && null);
       const result = await Promise.race([sent, revocationOf(agent, this.hooks.checkRevoked, timers, signal)]);
       if (result === false) throw new RoamcastError("state-write", String(agent.status.problem));
