@@ -342,10 +342,30 @@ def test_the_reply_of_a_revoked_host_is_reported_and_stays_until_it_is_discarded
     phone.type("network")
     phone.shows("Replies that could not be sent: 1")
     phone.start("show")
-    assert phone.push()
+    assert not phone.push()  # a refusal can be temporary, so the job must be repeated
     assert "Replies" not in phone.output()
     phone.type(f"sign-in {phone.code}")
     phone.shows("Replies that could not be sent: 1")
+    phone.type("discard-all")
+    until(lambda: phone.files() == SIGNED_OUT and "Replies" not in phone.screen(), "all is erased")
+
+
+def test_a_reply_that_is_refused_in_the_background_is_reported_after_a_restart(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    phone.kill()
+    office.group.admin.settings.set("message-bytes-max", "1")
+    try:
+        office.group.restore(name)
+        phone.start()
+        assert phone.push()
+    finally:
+        office.group.admin.settings.reset("message-bytes-max")
+    assert phone.files() == SIGNED_OUT | {"account"}
+    phone.start("show")
+    assert phone.push()
+    assert "Replies" not in phone.output()
+    phone.type(f"sign-in {phone.code}")
+    phone.shows("Replies that could not be sent: 1 (refused")
     phone.type("discard-all")
     until(lambda: phone.files() == SIGNED_OUT and "Replies" not in phone.screen(), "all is erased")
 

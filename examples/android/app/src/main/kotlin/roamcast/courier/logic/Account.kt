@@ -39,17 +39,22 @@ class Login(val credential: String, val secretKey: String, val folder: String)
 /**
  * The keys and credentials, in one file that the keystore's key encrypts. The calls block.
  *
- * The file has the current login, and under `signedOut` those whose outbox has yet to be sent.
+ * The file has the current login, and under `signedOut` those whose outbox has yet to be sent. If replies of such a
+ * login have failed, its entry stays without the key, so that its user can be told.
  */
 class Account(private val storage: Storage, private val keystore: Keystore, private val backend: String) {
     private val http by lazy { OkHttpClient.Builder().callTimeout(30, TimeUnit.SECONDS).build() }
 
     fun login(): Login? = load().takeIf { it.has("credential") }?.toLogin()
 
-    fun signedOut(): List<Login> = load().signedOut.map { it.toLogin() }
+    fun signedOut(): List<Login> = load().signedOut.filter { it.hasKey }.map { it.toLogin() }
 
-    /** Returns the signed-out login that was made with this code, if its outbox is still here. */
-    fun signedOutWith(typedCode: String): Login? = load().signedOutWith(typedCode.normalized)?.toLogin()
+    /** Returns, by folder, the replies that have failed after a sign-out. */
+    fun failures(): Map<String, Outbox> = load().signedOut.filterNot { it.hasKey }
+        .associate { it.folder to Outbox(it.getInt("failed"), it.getString("problem")) }
+
+    /** Returns the folder of the signed-out login that was made with this code, if it has left or failed replies. */
+    fun folderOf(typedCode: String): String? = load().signedOutWith(typedCode.normalized)?.folder
 
     /**
      * A used code works only with its first key, so the key is saved before the request, whose answer may be lost.
@@ -59,7 +64,7 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
     fun enrol(typedCode: String) {
         val code = typedCode.normalized
         val attempts = load()
-        val former = attempts.signedOutWith(code)
+        val former = attempts.signedOutWith(code)?.takeIf { it.hasKey }
         if (former == null && !attempts.has(code)) {
             val keys = generateKeys()
             val attempt = JSONObject().put("public", keys.publicKey).put("secret", keys.secretKey).put("code", code)
@@ -78,9 +83,14 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
         if (account.has("credential")) save(JSONObject(), others + account)
     }
 
-    /** Erases the key of a signed-out login. */
-    fun forget(login: Login) = load().let { all ->
-        save(all, all.signedOut.filter { it.toLogin().folder != login.folder })
+    /** Erases the key of a signed-out login, and keeps only the report of a [failure]. */
+    fun forget(login: Login, failure: Outbox?) {
+        val all = load()
+        val (own, others) = all.signedOut.partition { it.folder == login.folder }
+        val report = failure?.let {
+            JSONObject(own.single(), arrayOf("code", "folder")).put("failed", it.unsent).put("problem", it.problem)
+        }
+        save(all, others + listOfNotNull(report))
     }
 
     /** Erases the current login, and keeps the signed-out ones. */
@@ -124,9 +134,12 @@ class Account(private val storage: Storage, private val keystore: Keystore, priv
 
 private val JSONObject.signedOut get() = optJSONArray("signedOut")?.run { List(length(), ::getJSONObject) }.orEmpty()
 
-private fun JSONObject.signedOutWith(code: String) = signedOut.find { it.optString("code") == code }
+private val JSONObject.hasKey get() = has("secret")
+
+private val JSONObject.folder get() = optString("folder", STATE_PREFIX)
+
+private fun JSONObject.signedOutWith(code: String) = signedOut.findLast { it.optString("code") == code }
 
 private val String.normalized get() = trim().uppercase()
 
-private fun JSONObject.toLogin() =
-    Login(getString("credential"), getString("secret"), optString("folder", STATE_PREFIX))
+private fun JSONObject.toLogin() = Login(getString("credential"), getString("secret"), folder)

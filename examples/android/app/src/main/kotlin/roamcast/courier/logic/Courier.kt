@@ -72,7 +72,7 @@ class Courier(
     suspend fun signIn(code: String) = perform {
         check(open() == null) { "Sign out first." }
         refusal.value = null
-        shownOutbox.value = account.signedOutWith(code)?.folder
+        shownOutbox.value = account.folderOf(code)
         runCatching { account.enrol(code) }.onFailure { refusal.value = it.message }.getOrThrow()
         open()
     }

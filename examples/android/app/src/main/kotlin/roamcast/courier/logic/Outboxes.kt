@@ -56,10 +56,9 @@ class Outboxes(
     /** Starts and stops agents to match the account, and erases each state that it no longer names. */
     suspend fun follow() {
         val due = account.signedOut().associateBy { it.folder }
-        for (folder in jobs.keys - due.keys - leaving) {
-            jobs.remove(folder)?.cancelAndJoin()
-            outboxes.update { it - folder }
-        }
+        for (folder in jobs.keys - due.keys - leaving) jobs.remove(folder)?.cancelAndJoin()
+        val failures = account.failures()
+        outboxes.update { all -> all.filterKeys { it in due || it in leaving } + (failures - leaving) }
         val inUse = due.keys + leaving + setOfNotNull(account.login()?.folder)
         for (name in storage.folder.list().orEmpty()) if (name.startsWith(STATE_PREFIX) && name !in inUse) erase(name)
         for ((folder, login) in due) {
@@ -74,10 +73,11 @@ class Outboxes(
         }
     }
 
-    /** Waits until each outbox is sent or has a problem. Returns false if [timeout] passes first. */
+    /** Waits up to [timeout] until each outbox is sent or has a problem. Returns whether nothing is left to send. */
     suspend fun await(timeout: Duration): Boolean {
         networkChanged() // A connection may have died while the phone slept.
-        return withTimeoutOrNull(timeout) { outboxes.first { all -> all.values.all { it.problem != null } } } != null
+        withTimeoutOrNull(timeout) { outboxes.first { all -> all.values.all { it.problem != null } } }
+        return jobs.isEmpty()
     }
 
     fun networkChanged() = agents.values.forEach(Agent::networkChanged)
@@ -96,7 +96,7 @@ class Outboxes(
     private suspend fun trySending(login: Login, replies: MutableSet<MessageKey>): Boolean {
         val agent = open(login)
         agents[login.folder] = agent
-        val failed = try {
+        val failure = try {
             agent.pending().mapNotNullTo(replies) { it.key }
             val receipts = replies.map { agent.receipt(it) }
             agent.resume()
@@ -109,14 +109,16 @@ class Outboxes(
                 status.outbox == 0 || (status.ended != null && agent.pending().isNotEmpty())
             }
             if (last.outbox > 0) return false
+            val failed = receipts.filter { it.await() != ReceiptState.STORED }
+            val failure = failed.firstOrNull()?.let { Outbox(failed.size, "${it.state.name.lowercase()} ${it.reason}") }
             // Until this write, the same user can sign in again and keep the host.
             mutex.withLock {
                 if (account.signedOut().none { it.folder == login.folder }) return true
-                account.forget(login)
+                account.forget(login, failure)
                 leaving += login.folder
             }
             runCatching { withTimeoutOrNull(LEAVE_TIMEOUT) { agent.leave() } }
-            receipts.filter { it.state != ReceiptState.STORED }
+            failure
         } finally {
             agents -= login.folder
             withContext(NonCancellable) { runCatching { agent.close(Duration.ZERO) } }
@@ -126,7 +128,6 @@ class Outboxes(
             jobs -= login.folder
             erase(login.folder)
         }
-        val failure = failed.firstOrNull()?.let { Outbox(failed.size, "${it.state.name.lowercase()} ${it.reason}") }
         outboxes.update { if (failure == null) it - login.folder else it + (login.folder to failure) }
         return true
     }
