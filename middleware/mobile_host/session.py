@@ -66,6 +66,8 @@ _STAMPED_KINDS = (Kind.TOPIC, Kind.RETAINED)
 FRAME_OVERHEAD = 48
 ITEM_OVERHEAD = 16
 """Approximate wire bytes of a frame and of a message in it, without names and body."""
+ITEM_HEADER_MAX = 256
+"""The most bytes that a station's window counts for a message beside its body."""
 ACK_WITH_DATA_INTERVAL = 100 * MS
 """An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange."""
 DEADLINE_CAPPED = (
@@ -586,8 +588,9 @@ class Session:
     @property
     def is_window_tight(self) -> bool:
         """Whether the next message may exceed the window's bytes."""
-        largest = self._settings.message_bytes_max
-        return self.options is not None and self.inbox.unacknowledged_bytes + largest > self.options.window_bytes
+        headers = (self.inbox.unacknowledged + 1) * ITEM_HEADER_MAX
+        needed = self.inbox.unacknowledged_bytes + self._settings.message_bytes_max + headers
+        return self.options is not None and needed > self.options.window_bytes
 
     @property
     def is_window_full(self) -> bool:

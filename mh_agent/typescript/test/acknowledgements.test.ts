@@ -243,6 +243,7 @@ test("a program that forgets ack holds a bounded number of events, although each
 for (const [what, count, size, isReported] of [
   ["has room for the largest message", 2, 140_000, false],
   ["is full in bytes", 4, 200_000, true],
+  ["is full because of the headers", 3, 262_144, true],
 ] as const) {
   test(`a window that ${what} raises no alarm once nothing is waiting`, async (t) => {
     warnings(t);

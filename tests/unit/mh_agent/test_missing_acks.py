@@ -47,17 +47,18 @@ def test_a_full_window_is_reported_once_until_the_delivery_goes_on(watched, stat
     assert agent.status["problem"] is None
 
 
-def test_a_window_without_room_for_the_next_message_is_reported(watched, station):
+@pytest.mark.parametrize(("count", "size"), [(4, 250_000), (3, 256 << 10)], ids=["bodies", "headers"])
+def test_a_window_without_room_for_the_next_message_is_reported(watched, station, count, size):
     agent, next_problem = watched
     station.welcome()
-    for position in range(4):
-        station.deliver(position, bytes(250_000))
-    take(agent, 4)
+    for position in range(count):
+        station.deliver(position, bytes(size))
+    take(agent, count)
     station.expect(Ping)
-    station.send(Pong(4, end=4))
+    station.send(Pong(count, end=count))
     station.expect(Ping)
     assert agent.status["problem"] is None  # nothing is waiting
-    station.send(Pong(4, end=5))
+    station.send(Pong(count, end=count + 1))
     assert REMEDY in next_problem()
 
 

@@ -67,7 +67,7 @@ export class Acknowledgements {
     if (!session || context.now < this.nextDeadline) return;
     this.checkedAt = context.now;
     const { entries, bytes } = this.inWindow();
-    if (entries && session.isWindowTight(bytes)) session.probe();
+    if (entries && session.isWindowTight(entries, bytes)) session.probe();
   }
 
   /** Whether unacknowledged events have long stopped the delivery. */

@@ -28,6 +28,8 @@ const ACK_DELAY = SECOND;
 const ACK_WITH_DATA_INTERVAL = 100 * MS;
 /** When a live message arrives this late, live delivery pauses until the link's queue is empty. */
 const LIVE_BACKLOG = 2 * SECOND;
+/** The most bytes that a station's window counts for a message beside its body. */
+const ITEM_HEADER_MAX = 256;
 const LOST = "frame lost";
 
 export class Session {
@@ -67,16 +69,17 @@ export class Session {
     return isWaiting ? `the station accepts no messages: ${liveness.waiting?.reason}` : null;
   }
 
-  /** Whether the next message may not fit beside these bytes. */
-  isWindowTight(bytes: number): boolean {
-    return bytes + this.welcome.messageBytesMax > (this.options?.windowBytes ?? NEVER);
+  /** Whether the next message may not fit beside this content. */
+  isWindowTight(entries: number, bytes: number): boolean {
+    const headers = (entries + 1) * ITEM_HEADER_MAX;
+    return bytes + this.welcome.messageBytesMax + headers > (this.options?.windowBytes ?? NEVER);
   }
 
   /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
   isWindowFull(entries: number, bytes: number): boolean {
     const { cursor, pages } = this.host.inbox;
     const hasMore = pages.isAwaited || (this.pongs.end ?? -NEVER) > cursor.received;
-    return entries >= this.welcome.windowEntries || (hasMore && this.isWindowTight(bytes));
+    return entries >= this.welcome.windowEntries || (hasMore && this.isWindowTight(entries, bytes));
   }
 
   get nextDeadline(): number {

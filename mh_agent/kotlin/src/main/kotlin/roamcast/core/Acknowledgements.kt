@@ -75,7 +75,7 @@ internal class Acknowledgements(private val core: Core) {
         if (session == null || context.now < nextDeadline) return
         checkedAt = context.now
         val sizes = sizesInWindow()
-        if (sizes.isNotEmpty() && session.isWindowTight(sizes.sum())) session.probe()
+        if (sizes.isNotEmpty() && session.isWindowTight(sizes.size, sizes.sum())) session.probe()
     }
 
     fun isFinishedThrough(number: Long): Boolean = (oldest?.number ?: NEVER) > number

@@ -34,6 +34,9 @@ private const val ACK_WITH_DATA_INTERVAL = 100 * MS
 
 /** When a live message arrives this late, live delivery pauses until the link's queue is empty. */
 private const val LIVE_BACKLOG = 2 * SECOND
+
+/** The most bytes that a station's window counts for a message beside its body. */
+private const val ITEM_HEADER_MAX = 256L
 private const val LOST = "frame lost"
 private const val NEVER_SENT = "$BAD_FRAME: a number that was never sent"
 
@@ -81,13 +84,14 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
             else -> liveness.waiting?.let { "the station accepts no messages: ${it.reason}" }
         }
 
-    /** Whether the next message may not fit beside these bytes. */
-    fun isWindowTight(bytes: Long): Boolean = bytes + welcome.messageBytesMax > (options?.windowBytes ?: NEVER)
+    /** Whether the next message may not fit beside this content. */
+    fun isWindowTight(entries: Int, bytes: Long): Boolean =
+        bytes + welcome.messageBytesMax + (entries + 1) * ITEM_HEADER_MAX > (options?.windowBytes ?: NEVER)
 
     /** Whether the station sends nothing beyond this content. Only a PONG can tell that a large message is waiting. */
     fun isWindowFull(entries: Int, bytes: Long): Boolean {
         val hasMore = inbox.pages.isAwaited || (pongs.end ?: Long.MIN_VALUE) > inbox.cursor.received
-        return entries >= welcome.windowEntries || (hasMore && isWindowTight(bytes))
+        return entries >= welcome.windowEntries || (hasMore && isWindowTight(entries, bytes))
     }
 
     val nextDeadline: Long get() = minOf(liveness.overAt, liveness.nextPing, ackAt)

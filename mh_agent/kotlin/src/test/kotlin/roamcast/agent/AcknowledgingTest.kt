@@ -164,7 +164,7 @@ class AcknowledgingTest {
 
     @Test
     fun `a window that stays full is reported once, without a call by the application`() {
-        for ((count, text) in listOf(1024 to "secret", 4 to "x".repeat(200_000))) {
+        for ((count, text) in listOf(1024 to "secret", 4 to "x".repeat(200_000), 3 to "x".repeat(262_144))) {
             logged.clear()
             agentTest {
                 station.mail(*Array(count) { text })
