@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def current_caller() -> Caller:
     """Return the running asyncio task, or else the current thread."""
     if (asyncio := sys.modules.get("asyncio")) is not None:  # importing it would slow down the start of other programs
-        with contextlib.suppress(RuntimeError):  # no loop is running
+        with contextlib.suppress(RuntimeError, AttributeError):  # no loop is running, or a thread is still importing it
             return asyncio.current_task() or threading.current_thread()
     return threading.current_thread()
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import ModuleType
 
 import pytest
 
@@ -199,3 +201,11 @@ def test_a_drain_yields_a_parked_event_again_whose_block_has_failed(make_agent, 
         while not loop.done():
             answer(station)
     assert (loop.result(), drain.complete) == ([b"1"], True)
+
+
+def test_receiving_works_while_another_thread_is_importing_asyncio(make_agent, station, monkeypatch):
+    agent = make_agent()
+    station.welcome()
+    station.deliver(0, b"1")
+    monkeypatch.setitem(sys.modules, "asyncio", ModuleType("asyncio"))
+    assert agent.receive(10).body == b"1"
