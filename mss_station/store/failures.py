@@ -42,10 +42,10 @@ def translate_errors(path: Path, work: Callable[[], T]) -> T:
         return work()
     except (Error, UnicodeEncodeError):  # the second is about a parameter, and not about the store
         raise
+    except (sqlite3.DataError, ValueError, TypeError, struct.error) as error:  # the first is for an impossible length
+        raise damaged(path, str(error)) from error
     except sqlite3.Error as error:
         raise failure(error, path) from error
-    except (ValueError, TypeError, struct.error) as error:
-        raise damaged(path, str(error)) from error
 
 
 class Guard:

@@ -17,7 +17,7 @@ from roamcast.middleware.model.writes import (
     SpoolTrim,
 )
 from roamcast.mss_station.store import inventory
-from roamcast.mss_station.store.checksums import Values
+from roamcast.mss_station.store.checksums import Corrupt, Values
 from roamcast.mss_station.store.columns import item_columns, message_key, record_key
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.payloads import find_payload
@@ -84,6 +84,10 @@ def write_items(connection: Connection, items: Mapping[MessageId, SpoolItem | No
             raise InvariantError("a spooled message has no payload in the write, the log, the backlog or the spool")
         SPOOL_ITEM.put(connection, [(key, *item_columns(payload))])
         stored.append(key)
-    SPOOL_ITEM.delete(connection, SPOOL_ITEM.by_key, zip(dropped))
+    deleted = SPOOL_ITEM.delete(connection, SPOOL_ITEM.by_key, zip(dropped))
+    # A damaged page can hide a row from its deletion, and the payload would then stay for ever.
+    listed = (key for key in dropped if inventory.contains(connection, {(inventory.SPOOLED, 0): [key]}))
+    if deleted < len(dropped) and deleted < len(list(listed)):
+        raise Corrupt("a row of spool_item that the inventory lists cannot be found")
     inventory.remove(connection, {(inventory.SPOOLED, 0): dropped})
     inventory.add(connection, {(inventory.SPOOLED, 0): stored})

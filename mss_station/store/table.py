@@ -166,14 +166,15 @@ class Table:
         self.update(connection, known)
         self.insert(connection, new)
 
-    def delete(self, connection: Connection, clause: str, parameters: Iterable[Values]) -> None:
-        """Delete the rows that `clause` selects with each tuple of `parameters`."""
+    def delete(self, connection: Connection, clause: str, parameters: Iterable[Values]) -> int:
+        """Delete the rows that `clause` selects with each tuple of `parameters`, and return their number."""
         deleted = 0
         for values in parameters:
             if count := sum(1 for _ in self.select(connection, clause, values)):
                 connection.execute(f"DELETE FROM {self.name} {clause}", values)
                 deleted += count
         self._add_to_count(connection, -deleted)
+        return deleted
 
     def change(self, connection: Connection, rows: Mapping[Any, Values | None]) -> None:
         """Store the row of each primary key, or delete it if it is None."""
