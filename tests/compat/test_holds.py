@@ -12,6 +12,8 @@ from tests.compat.deployment import Deployment, wait
 from tests.compat.holds import api_of_north
 
 pytestmark = pytest.mark.long
+LIMITED = {"quota-exempt": "@backend", "open-recipients": "@backend"}
+"""The hosts of these tests are trusted, and so would be exempt from holds and quotas."""
 
 
 def send_while_held(stations: Deployment, agents: Deployment, hold: Callable[[int], object]) -> None:
@@ -27,7 +29,7 @@ def send_while_held(stations: Deployment, agents: Deployment, hold: Callable[[in
 
 def test_released_agents_wait_and_understand_the_refusal(released_code: Path, tmp_path: Path) -> None:
     with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
-        current.create_group("ada", "bob", "eve")
+        current.create_group("ada", "bob", "eve", settings=LIMITED)
         (hold := api_of_north(current))(300)
         send_while_held(current, released, hold)
         current.admin("config set south settings/recipient-backlog-max 1KiB")
@@ -39,7 +41,7 @@ def test_released_agents_wait_and_understand_the_refusal(released_code: Path, tm
 def test_a_hold_needs_no_common_clock(skew_s: int, tmp_path: Path) -> None:
     clock = datetime.now(UTC) + timedelta(seconds=skew_s)
     with Deployment(tmp_path) as current, Deployment(tmp_path, clock=clock) as skewed:
-        current.create_group("ada", "bob")
+        current.create_group("ada", "bob", settings=LIMITED)
         current.stop("south")
         skewed.start("south")
         (hold := api_of_north(current))(200)

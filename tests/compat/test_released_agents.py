@@ -70,7 +70,7 @@ def test_a_refused_send_does_not_block_the_next(versions: Versions) -> None:
 @pytest.mark.long
 def test_an_agent_is_slowed_and_refused(versions: Versions) -> None:
     same, other = versions["ada"], versions["bob"]
-    limits = {"sender-rate": "5", "may-broadcast": "ada"}
+    limits = {"sender-rate": "5", "may-broadcast": "ada", "quota-exempt": "ada"}
     for name, value in limits.items():
         same.admin(f"config set north settings/{name} {value}")
     other.move("bob", "north")
@@ -79,8 +79,9 @@ def test_an_agent_is_slowed_and_refused(versions: Versions) -> None:
         other.call("invoke", "bob", "send", "ada", body)
     assert "settings/may-broadcast" in other.call("submit", "bob", "broadcast", b"hello", expect="refused")
     assert same.receive_until("ada", b"end") == [("mail", "bob", body) for body in bodies]
-    for name in limits:
-        same.admin(f"config delete north settings/{name}")
+    same.admin("config delete north settings/sender-rate")
+    for name in ("may-broadcast", "quota-exempt"):
+        same.admin(f"config set north settings/{name} ada,bob")
 
 
 def test_a_subscriber_gets_the_retained_message(versions: Versions) -> None:

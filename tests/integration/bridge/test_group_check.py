@@ -67,17 +67,19 @@ def test_the_schema_of_another_group_is_refused_and_left_unchanged(found):
 
 @pytest.mark.long
 def test_a_bridge_whose_station_answers_late_starts_and_then_names_the_remedy(found):
-    old, new = (found(LocalGroup(proxies=False)) for _ in range(2))
-    for _ in range(10):  # more entries than the other group will have
-        use(old)
+    old, new = found(LocalGroup(2, proxies=False)), found()
+    old.group.station("s1").stop()  # so the session is at a station that the other group lacks
+    former = old.bridge()
+    until(lambda: "attached: at the station s2" in former.output(), "the session")
+    assert former.stop() == 0
     new.group.station("s1").stop()
     code, output = new.command("--migrate")
     assert code == 0 and "group_unconfirmed" in output
     bridge = new.bridge(role=None)
     until(lambda: "active:" in bridge.output(), "the bridge starts without an answer")
     new.group.start()
-    until(lambda: "session_unknown" in bridge.output(), "the error")
-    assert REMEDIES[-1] in bridge.output()
+    line = until(lambda: [line for line in bridge.output().splitlines() if "session_unknown" in line], "the error")[0]
+    assert "ERROR" in line.upper() and REMEDIES[-1] in line
 
 
 def test_a_schema_outlives_every_key_of_its_group(found):
@@ -199,7 +201,7 @@ def test_a_standby_with_an_older_credential_takes_over(found, tmp_path):
 
 
 @pytest.mark.long
-def test_a_session_that_cannot_be_checked_is_an_error_in_the_log(found, tmp_path):
+def test_a_session_that_cannot_be_checked_is_reported_as_a_lost_state(found, tmp_path):
     """The other group has grown since it issued the credential, so its station could be a restored one."""
     old = found(LocalGroup(proxies=False))
     for _ in range(10):  # more entries than the other group will have
@@ -207,6 +209,5 @@ def test_a_session_that_cannot_be_checked_is_an_error_in_the_log(found, tmp_path
     new = found(cluster := Cluster(tmp_path / "group", 1, later=1, proxies=False))
     cluster.join(cluster.stations[0])
     cluster.start()
-    bridge = new.bridge(role=None)
-    line = until(lambda: [line for line in bridge.output().splitlines() if "session_unknown" in line], "the error")[0]
-    assert "ERROR" in line.upper() and REMEDIES[-1] in line
+    new.bridge(role=None)
+    until(lambda: {"state_lost", "discontinuity"} <= {kind for kind, *_ in new.sql(NOTICES)}, "both notices")

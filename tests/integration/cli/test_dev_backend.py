@@ -217,7 +217,7 @@ def test_the_bridge_holds_a_flooding_phone_and_receives_its_topics(start, home, 
 def test_a_plain_agent_and_the_bridge_take_turns_with_a_remedy(start, home, database, tmp_path):
     run = start("--api")
     variables = run.variables()
-    assert variables.keys() == COMMON | {"ROAMCAST_CREDENTIAL"} and "without a profile" in run.errors.read_text()
+    assert variables.keys() == COMMON | {"ROAMCAST_CREDENTIAL"} and run.errors.read_text() == ""
     with Agent(variables["ROAMCAST_CREDENTIAL"]) as backend, new_phone(variables, tmp_path / "1.toml") as phone:
         phone.send("backend", b"hello")
         assert backend.receive(TIMEOUT_S).body == b"hello"

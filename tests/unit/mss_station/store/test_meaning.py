@@ -87,7 +87,7 @@ def check(store: Store, directory: Path, workload: Any) -> set[str]:
 @pytest.mark.quick("1")
 @pytest.mark.full("None")
 @pytest.mark.long
-@pytest.mark.parametrize("known_seed", [1, 2, 3, 5, 6, None])
+@pytest.mark.parametrize("known_seed", [1, 2, 3, 4, 6, None])
 def test_same_as_the_image_after_random_writes(
     directory: Path, identity: StationIdentity, known_seed: int | None, seed: int
 ) -> None:
