@@ -145,17 +145,17 @@ def test_a_push_to_the_asynchronous_python_agent_replaces_a_dead_connection(grou
             kill(group.links.select(name, None))
             with group.agent(fresh("peer"), "s2", via="direct") as peer:
                 send_all(peer, name, ["order"])
-            if form == "drain":
-                drain = agent.drain(PUSH_S)
-                bodies = [event.text async for event in drain]
-                return drain.complete, bodies
             bodies = []
 
-            async def read() -> None:
-                async for event in agent:
+            async def read(events) -> None:
+                async for event in events:
                     bodies.append(event.text)
+                    await agent.ack(event)
 
-            reader = asyncio.create_task(read())
+            if form == "drain":
+                await read(drain := agent.drain(PUSH_S))
+                return drain.complete, bodies
+            reader = asyncio.create_task(read(agent))
             is_complete = await agent.catch_up(PUSH_S)
             reader.cancel()
             return is_complete, bodies
