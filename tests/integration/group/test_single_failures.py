@@ -24,6 +24,8 @@ def group():
 def next_text(agent):
     while not isinstance(event := agent.receive(TIMEOUT_S), Message):
         assert event is not None
+        event.ack()
+    event.ack()
     return event.text
 
 
