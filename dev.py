@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # /// script
-# requires-python = ">=3.11"
+# requires-python = ">=3.15"
 # ///
 """Run the examples, tests, benchmarks and checks of this repository.
 
@@ -38,7 +38,7 @@ TYPING_ROOT = ROOT / ".typing-root"
 KOTLIN = "mh_agent/kotlin"
 RESULTS = "build/results"
 """The folder in which pytest leaves its results as JUnit XML."""
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 15)
 PROGRESS_INTERVAL_S = 10.0
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 BROKERS = {
@@ -55,7 +55,9 @@ BROKERS = {
 TEST_PROGRAMS = ("mosquitto", "nginx", "pgbouncer", "postgres", "promtool", "systemd-analyze")
 """The programs beside a browser that tests need. They are unpacked into `.venv`, which starts no service."""
 SYSTEM_PACKAGES_FLAG = "--install-system-packages"
-TOX_ENVIRONMENTS = {"quick": "tiers", "full": "tiers,agent59-sample", "long": "tiers,agent59"}
+PYTHON_OF_PHONES = "python3.14"
+ON_PYTHON_OF_PHONES = {"full": "agent59-sample,lowest", "long": "agent59,lowest"}
+"""The environments of tox.ini that follow the tests of a tier."""
 
 
 @dataclass(frozen=True)
@@ -201,7 +203,7 @@ def check_python() -> None:
         raise SetUpError(
             f"Python {PYTHON_MIN[0]}.{PYTHON_MIN[1]} or newer is needed, "
             f"this is {sys.version_info[0]}.{sys.version_info[1]} ({sys.executable}). "
-            "Run this file with a newer one, for example: python3.12 dev.py ..."
+            "Run this file with a newer one, for example: python3.15 dev.py ..."
         )
     if os.name != "posix":
         raise SetUpError("Linux, macOS or another POSIX system is needed. On Windows, use WSL.")
@@ -335,7 +337,7 @@ def prepare(name: str, options: list[str]) -> None:
     """Install what the command needs."""
     if name == "kotlin":
         if shutil.which("mvn") is None:
-            raise SetUpError("Maven and a JDK 17 or newer are needed. On Debian: apt install maven default-jdk")
+            raise SetUpError("Maven 3.10 and a JDK 25 are needed. See https://maven.apache.org/install.html")
         shutil.rmtree(ROOT / KOTLIN / "target", ignore_errors=True)  # stale classes would get into the JAR
         return
     install(COMMANDS[name].extras_for(options))
@@ -414,12 +416,12 @@ def plan_tests(options: list[str]) -> TestPlan:
         environments = ",".join(["tiers", *release.PARTS[chosen.release].environments])
         return TestPlan(chosen.release, ["-e", environments, *others])
     tier = "long" if chosen.long else "full" if chosen.full else "quick"
-    environments = ",".join(chosen.e or ["tiers" if for_pytest else TOX_ENVIRONMENTS[tier]])
+    environments = ",".join(chosen.e or ["tiers"])
     if tier != "quick" and not for_pytest:
-        if sys.version_info[:2] == PYTHON_MIN or os.environ.get("ROAMCAST_TOOLS") == "required":
-            environments += ",lowest"
+        if shutil.which(PYTHON_OF_PHONES) or os.environ.get("ROAMCAST_TOOLS") == "required":
+            environments += f",{ON_PYTHON_OF_PHONES[tier]}"
         else:
-            report("the lowest versions of the dependencies need Python 3.11, and are left out; see `-e lowest`")
+            report(f"the environments {ON_PYTHON_OF_PHONES[tier]} are left out, because they need {PYTHON_OF_PHONES}")
     for_tox = ["-e", environments, *(each for each in others if each not in paths)]
     return TestPlan(tier, [*for_tox, "--", *for_pytest] if for_pytest else for_tox)
 

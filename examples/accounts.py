@@ -170,7 +170,7 @@ def start_sender(folder: Path, backend: Backend) -> threading.Thread | None:
         erase_signed_out()
         try:
             agent = agent_of(folder, sending_key_of(folder), suspended=True)
-        except (Error, OSError):  # such as a damaged state, which must not hold up the other users
+        except Error, OSError:  # such as a damaged state, which must not hold up the other users
             logging.exception("a signed-out user's outbox cannot be opened; it stays until discard() is called")
             return None
         SENDERS[folder] = agent, threading.Thread(target=send_outbox, args=[folder, agent, backend], daemon=True)
@@ -232,7 +232,7 @@ def send_outbox(folder: Path, agent: Agent, backend: Backend) -> None:
             sync(KEYSTORE)
             erase_signed_out()
         request_logouts(backend)
-    except (Error, OSError):
+    except Error, OSError:
         with LOCK:
             if is_current():
                 logging.exception("sending a signed-out user's outbox has failed; finish_sign_outs() tries again")
@@ -273,6 +273,6 @@ def request_logouts(backend: Backend) -> None:
     """Tell the backend of each host that has ended."""
     for request in list(LOGOUTS.glob("*")):
         with suppress(OSError):
-            token, lost, reason = [*json.loads(request.read_text()), None][:3]
-            backend.log_out(token, lost or 0, reason)
+            token, lost, *reason = json.loads(request.read_text())
+            backend.log_out(token, lost or 0, reason[0] if reason else None)
             request.unlink()

@@ -171,7 +171,7 @@ class Agent:
     def __next__(self) -> Event:
         try:
             return cast(Event, self.receive())
-        except (AgentClosed, AgentEnded):
+        except AgentClosed, AgentEnded:
             if self.ended_well:
                 raise StopIteration from None
             raise

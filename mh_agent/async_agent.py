@@ -21,11 +21,11 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from inspect import markcoroutinefunction
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from roamcast.mh_agent import clock
 from roamcast.mh_agent.agent import Agent
-from roamcast.mh_agent.coroutine_method import coroutine_method
 from roamcast.mh_agent.delivery.acknowledgements import Request
 from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.delivery.content import Body, Headers, key_to_answer, payload_of, payloads_of
@@ -64,8 +64,6 @@ from roamcast.transport.wire.properties import MessageKey
 
 if TYPE_CHECKING:
     from ssl import SSLContext
-
-T = TypeVar("T")
 
 
 class AsyncAgent:
@@ -167,7 +165,7 @@ class AsyncAgent:
             self._loop.call_soon(self._opened.set_result, None)
         return self
 
-    @coroutine_method
+    @markcoroutinefunction
     def __aexit__(self, kind: type[BaseException] | None = None, *_: object) -> Coroutine[Any, Any, None]:
         return self._close(self._request(), None, acknowledge=kind is None)
 
@@ -353,17 +351,17 @@ class AsyncAgent:
         with runtime.blocks.enter(end):
             yield
 
-    @coroutine_method
+    @markcoroutinefunction
     def receive(self, timeout: float | None = None) -> Coroutine[Any, Any, Event | None]:
         """Return the next event, like `Agent.receive`. Cancelling the call loses no durable event."""
         return self._receive_one(self._request(), timeout)
 
-    @coroutine_method
+    @markcoroutinefunction
     def receive_many(self, limit: int, timeout: float | None = None) -> Coroutine[Any, Any, list[Event]]:
         """Return up to `limit` events, like `Agent.receive_many`. Cancelling the call loses no durable event."""
         return self._receive(self._request(), limit, timeout)
 
-    @coroutine_method
+    @markcoroutinefunction
     def ack(self, event: Event | Iterable[Event]) -> Coroutine[Any, Any, None]:
         """Acknowledge one event or several, like `Agent.ack`. Unlike `event.ack()`, this does not block the event loop.
 
@@ -391,7 +389,7 @@ class AsyncAgent:
                     else:
                         await self._call(life_cycle.probe, drain)
                 return await self._call(life_cycle.end_drain, drain)
-            except (Exception, asyncio.CancelledError):
+            except Exception, asyncio.CancelledError:
                 self._submit(life_cycle.interrupt, drain)
                 raise
 
@@ -443,7 +441,7 @@ class AsyncAgent:
         if not await self.wait_for(lambda: self._snapshot["state"] == "ended", timeout):
             raise TimeoutError(LEAVE_UNCONFIRMED)
 
-    @coroutine_method
+    @markcoroutinefunction
     def close(self, timeout: float | None = None, *, acknowledge: bool = True) -> Coroutine[Any, Any, None]:
         """Close the agent, like `Agent.close`. Once started, closing continues even if the call is cancelled."""
         return self._close(self._request(), timeout, acknowledge)
@@ -567,7 +565,7 @@ class AsyncAgent:
 
         await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, finish))
 
-    async def _until(self, check: Callable[[], Awaitable[T]], timeout: float | None) -> T:
+    async def _until[T](self, check: Callable[[], Awaitable[T]], timeout: float | None) -> T:
         """Repeat `check` after every change, until its result is true, the time is up or the agent has stopped."""
         end = None if timeout is None else time.monotonic() + timeout
         while True:
@@ -581,10 +579,10 @@ class AsyncAgent:
                 async with asyncio.timeout(left):
                     await changed.wait()
 
-    async def _call(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _call[T](self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.wrap_future(self._submit(function, *arguments))
 
-    def _submit(self, function: Callable[..., T], *arguments: object) -> Future[T]:
+    def _submit[T](self, function: Callable[..., T], *arguments: object) -> Future[T]:
         driver = self._runtime.driver
         lock = driver.lock
         if self._sends and asyncio.get_running_loop() is self._loop:

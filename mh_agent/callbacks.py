@@ -62,7 +62,7 @@ class CallbackThread:
                     return
                 try:
                     call()
-                except (Exception, SystemExit):
+                except Exception, SystemExit:
                     _log.exception("%s: %s failed", self._name, self._purpose)
 
 

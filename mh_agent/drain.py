@@ -13,7 +13,7 @@ from roamcast.mh_agent.delivery.active_drains import DrainProgress
 from roamcast.mh_agent.events import Event
 
 
-class Drain(Generator[Event, None, None]):
+class Drain(Generator[Event]):
     """The iterator that `Agent.drain` returns.
 
     Attributes:

@@ -26,7 +26,7 @@ import threading
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 import cbor2
 
@@ -53,8 +53,6 @@ from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
 from roamcast.transport.wire.cbor import encode
 from roamcast.transport.wire.properties import MessageKey
-
-T = TypeVar("T")
 
 SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so a timer's clock is read at least this often
 POLL_S: Final = 0.05
@@ -232,7 +230,7 @@ class Driver:
         if self.stopped:
             raise AgentClosed(str(self.failure or "the agent is closed")) from self.failure
 
-    def tick(self, call: Callable[[AgentCore], T], submits: bool = False, size: int = 0) -> T:
+    def tick[T](self, call: Callable[[AgentCore], T], submits: bool = False, size: int = 0) -> T:
         """Run one call of the application and save what it changed.
 
         If the call `submits` messages, they are synced, or written if syncing is deferred. If that fails they are
@@ -270,7 +268,7 @@ class Driver:
                         self._wake()
                     elif may_leave and not (submits and self._pending.hold(now, has_unconfirmed)):
                         self._send_for_caller()
-            except (KeyboardInterrupt, SystemExit):
+            except KeyboardInterrupt, SystemExit:
                 # The core may be ahead of the saved state. Suppose that it has numbered a message that was not written.
                 # If the agent went on, it could send that message, and the next run could give the same number to
                 # another.

@@ -41,7 +41,7 @@ def try_lock(descriptor: int) -> bool:
             _fcntl.flock(descriptor, _fcntl.LOCK_EX | _fcntl.LOCK_NB)
         elif _msvcrt is not None:
             _msvcrt.locking(descriptor, _msvcrt.LK_NBLCK, 1)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return False
     return True
 

@@ -39,7 +39,7 @@ class CloseOnFork:
 def _file_of(descriptor: int) -> object | None:
     try:
         return identity_of(descriptor)
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return None
 
 

@@ -7,9 +7,7 @@ import operator
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Final, cast
 
 OUT_OF_FILES: Final = (errno.EMFILE, errno.ENFILE)
 SHORTAGE: Final = "Too many open files; close some files or sockets, or raise the limit (ulimit -n)"
@@ -20,7 +18,7 @@ try:
 
     # The C library's. `os.close` releases the interpreter's lock, and gevent postpones it for ever in our threads.
     _close = ctypes.pythonapi["close"]
-except (ImportError, AttributeError):  # as on Windows, whose sockets are not descriptors
+except ImportError, AttributeError:  # as on Windows, whose sockets are not descriptors
     _close = os.close
 
 
@@ -35,7 +33,7 @@ def require_free(count: int) -> None:
         _close(descriptor)
 
 
-def call_with_free(count: int, call: Callable[[], T]) -> T:
+def call_with_free[T](count: int, call: Callable[[], T]) -> T:
     """Return the result of `call`, which starts with `count` free descriptors. Raises OSError if there are fewer.
 
     `call` must be compiled code that keeps the interpreter's lock. No bytecode runs between the release of the

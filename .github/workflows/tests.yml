@@ -26,12 +26,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
+      - uses: ./.github/actions/toolchains
       - run: sudo env "PATH=$PATH" bash .ci/run
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}
@@ -52,20 +47,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # some tests build earlier releases
-      - uses: actions/setup-python@v6
-        with:
-          # The last version becomes `python3`.
-          python-version: |
-            3.15
-            3.13
-            3.11
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 17 # for Spark 3.5; the Android tests find JDK 21 in /usr/lib/jvm
+      - uses: ./.github/actions/toolchains
       - uses: gradle/actions/setup-gradle@v5
         with:
           gradle-version: 9.3.1
@@ -73,7 +55,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install -y podman netavark aardvark-dns catatonit debootstrap debian-archive-keyring
-          sudo apt-get install -y aapt apksigner zipalign openjdk-21-jdk-headless strace
+          sudo apt-get install -y aapt apksigner zipalign strace
           sudo ln -sf /usr/libexec/docker/cli-plugins/docker-compose /usr/local/bin/docker-compose
       - run: sudo env "PATH=$PATH" python3 dev.py test --release ${{ matrix.part }} --install-system-packages
       - uses: actions/upload-artifact@v4
@@ -82,19 +64,11 @@ jobs:
           name: results-${{ matrix.part }}
           path: build/results/
 
-  # The agent with its base install, and the quick tier as an ordinary user.
-  pythons:
+  # The quick tier as an ordinary user.
+  quick:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - { python: "3.13", environment: agent-py313 }
-          - { python: "3.15", environment: agent-py315 }
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with:
-          python-version: ${{ matrix.python }}
-      - run: python3 dev.py test -e ${{ matrix.environment }},tiers
+      - run: python3 dev.py test

@@ -135,7 +135,8 @@ class _Part:
         """Return the row of each message's acceptance, or -1."""
         wanted = _key(slot, stamp)
         at = np.searchsorted(self._keys, wanted)
-        return np.where(np.append(self._keys, -1)[at] == wanted, np.append(self._by_key, -1)[at], -1)
+        rows: Ints = np.where(np.append(self._keys, -1)[at] == wanted, np.append(self._by_key, -1)[at], -1)
+        return rows
 
 
 def _key(slot: Ints, stamp: Ints) -> Ints:

@@ -105,10 +105,9 @@ class Report:
 
     def batches(self, name: str) -> Iterator[pa.RecordBatch]:
         """Stream one of the tables in `SCHEMAS`."""
-        if name == "segments":
-            return iter(self.segments.to_batches())
-        if name == "latencies":
-            return iter(self.latencies.to_batches())
+        if name in ("segments", "latencies"):
+            batches: list[pa.RecordBatch] = (self.segments if name == "segments" else self.latencies).to_batches()
+            return iter(batches)
         return self.workspace.stream(f"published_{name}", SCHEMAS[name])
 
     def table(self, name: str) -> pa.Table:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 import pyarrow as pa
-
-T = TypeVar("T")
 
 Row = dict[str, Any]
 
@@ -51,7 +49,7 @@ class Engine(Protocol):
     def labelled(self, step: str) -> AbstractContextManager[None]:
         """Name the work that this thread gives the engine."""
 
-    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+    def together[T](self, calls: Sequence[Callable[[], T]]) -> list[T]:
         """Return the results of calls that may run at once. If one fails, all have ended before this raises."""
 
     def keep(self, name: str, sql: str) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 import duckdb
 import pyarrow as pa
 
-from roamcast.analytics.engines.interface import EngineError, IndexTask, LineWriter, Row, T, apply_to_groups
+from roamcast.analytics.engines.interface import EngineError, IndexTask, LineWriter, Row, apply_to_groups
 from roamcast.analytics.engines.parts import PARTITION, write_part
 from roamcast.analytics.engines.staging import Staging
 from roamcast.transport.container_limits import memory_limit
@@ -108,7 +108,7 @@ class LocalEngine:
         """See `Engine`. DuckDB has no place to show the name."""
         return nullcontext()
 
-    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+    def together[T](self, calls: Sequence[Callable[[], T]]) -> list[T]:
         """See `Engine`. The calls run in turn, because each query may need all the memory."""
         return [call() for call in calls]
 

@@ -46,7 +46,7 @@ class ReopenedDay:
 
 def with_reopened(summary: dict[str, Any], reopened: Sequence[ReopenedDay]) -> dict[str, Any]:
     """Return the summary of a day with the reopened days. A new violation in one of them decides the verdict."""
-    result = summary | {"day_verdict": summary["verdict"], "reopened": list(map(asdict, reopened))}
+    result: dict[str, Any] = summary | {"day_verdict": summary["verdict"], "reopened": list(map(asdict, reopened))}
     violated = [
         f"{counted(each.new_violations, 'violation')} on {each.day}" for each in reopened if each.new_violations
     ]

@@ -111,7 +111,7 @@ class DirectoryOutput:
         """See `Output`."""
         try:
             return sorted(name for name in os.listdir(self.root / folder) if not name.startswith("."))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def files_in(self, folder: str) -> list[str]:

@@ -6,9 +6,7 @@ import asyncio
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class LoopThread:
@@ -19,11 +17,11 @@ class LoopThread:
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
 
-    def start(self, job: Coroutine[Any, Any, T]) -> Future[T]:
+    def start[T](self, job: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine without waiting for it."""
         return asyncio.run_coroutine_threadsafe(job, self._loop)
 
-    def run(self, job: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, job: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine, and return its result."""
         return self.start(job).result()
 

@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
-
-Case = TypeVar("Case")
-Result = TypeVar("Result")
 
 
-def alternate(
+def alternate[Case, Result](
     cases: Iterable[Case], repeats: int, run: Callable[[Case], Result], announce: Callable[[str], object] | None = None
 ) -> dict[Case, list[Result]]:
     """Run every case once in each of `repeats` rounds, and return the results by case.

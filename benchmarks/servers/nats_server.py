@@ -8,15 +8,12 @@ import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from benchmarks.rig.child import Json
 from examples.support.commands import CommandFailed
 from examples.support.debian_packages import NATS_SERVER, find_server, nats_can_sync, nats_is_at_least, nats_version
 from examples.support.ports import free_port
 from tests.support.loopback import HOST, wait_listening
-
-T = TypeVar("T")
 
 START_ATTEMPTS = 3
 PUBLISHED_VERSION = (2, 15)
@@ -65,7 +62,7 @@ def _program() -> str:
     return program
 
 
-def start_with_retries(stack: ExitStack, workdir: Path, start: Callable[[ExitStack], T]) -> T:
+def start_with_retries[T](stack: ExitStack, workdir: Path, start: Callable[[ExitStack], T]) -> T:
     """Create `workdir` and call `start`, whose servers then end with `stack`. Begin again if it raises TimeoutError.
 
     A new cluster sometimes does not form, because its routes collide.

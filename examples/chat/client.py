@@ -216,6 +216,6 @@ def _decode(body: bytes) -> tuple[str, str]:
         fields = json.loads(body)
         if fields["type"] in BODY_TYPES and isinstance(fields["text"], str):
             return fields["type"], fields["text"]
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         pass
     return "chat", body.decode(errors="backslashreplace")

@@ -1,6 +1,6 @@
 # One image for stations, APIs, relays and bridges. Build it in the repository's root:
 #   docker build -f examples/deploy/Dockerfile -t roamcast:0.7.0 .
-FROM python:3.13-slim AS build
+FROM python:3.15-slim AS build
 WORKDIR /source
 COPY LICENSE README.md constraints.txt pyproject.toml setup.cfg ./
 COPY analytics analytics
@@ -12,7 +12,7 @@ COPY transport transport
 RUN python -m venv /opt/roamcast \
     && /opt/roamcast/bin/pip install --no-cache-dir --constraint constraints.txt '.[backend]'
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY --from=build /opt/roamcast /opt/roamcast
 COPY examples/deploy/start_bridge.py /opt/start_bridge.py
 COPY examples/deploy/restart_stations.py /opt/restart_stations.py

@@ -81,7 +81,7 @@ class LoopbackHandler(http.server.BaseHTTPRequestHandler):
             return {}
         try:
             fields = json.loads(self.rfile.read(int(length)))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
         return fields if isinstance(fields, dict) else {}
 

@@ -118,7 +118,7 @@ class StateFile:
             sync_file(file)
             self._check_in_place()
             self._sync_rename()
-        except (OSError, StateDeleted):
+        except OSError, StateDeleted:
             if self._last_append:
                 with contextlib.suppress(OSError):
                     self.cut(self._last_append)

@@ -63,7 +63,7 @@ class RollbackEvidence:
         session.proven = position
         (slot, n), number = (UNBOUND, 0) if precedes_commit else self._progress(host)
         values = position, run, slot, n, min(number, NUMBER_MAX)
-        content = b"".join(map(int.to_bytes, values, FIELD_BYTES))
+        content = b"".join(map(int.to_bytes, values, FIELD_BYTES, strict=True))
         return content + self._mac(host, content)
 
     def _mac(self, host: int, content: bytes) -> bytes:

@@ -98,7 +98,7 @@ class Level:
     def _combine(self) -> None:
         near = self._near.minima
         beyond = self._beyond.minima
-        self.minima = list(map(min, near, beyond)) if self._beyond.claims else near
+        self.minima = list(map(min, near, beyond, strict=False)) if self._beyond.claims else near
 
     def merge(self, station: int, stream: int, value: int) -> bool:
         """Merge a station's own acknowledgement. Return whether that changes what this station reports."""

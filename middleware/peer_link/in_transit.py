@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from itertools import compress
-from typing import Final, TypeVar
+from typing import Final
 
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.mail_frames import MailBatch
@@ -31,7 +31,6 @@ _FIRST_MARK_KEY: Final = "link"
 """A dummy key without a payload. It makes a mark due at once on a new connection, whose echo measures a round trip."""
 
 Keys = Sequence[Hashable]
-F = TypeVar("F", bound=frames.StationFrame)
 
 
 def payload_keys(frame: frames.StationFrame) -> Keys:
@@ -86,7 +85,7 @@ class InTransit:
         if len(self._sent_after) < KEYS_MAX:
             self._sent_after.update(dict.fromkeys(keys, self._marked_at))
 
-    def without_copies(self, frame: F) -> F | None:
+    def without_copies[F: frames.StationFrame](self, frame: F) -> F | None:
         """Return `frame` without the payloads that are in transit, or None if nothing is left."""
         new = [key not in self._sent_after for key in payload_keys(frame)]
         if all(new):

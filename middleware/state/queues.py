@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from roamcast.middleware.model.backlog import EVERYBODY, Backlog, BacklogEntry, BacklogMessage, PutBacklog, TrimBacklog
 from roamcast.middleware.model.rows import FAMILIES_FROM, Row, Vector, entry, wildcard_of
@@ -18,8 +17,6 @@ PAGE_MAX = 128
 """A reader that can tell gets larger pages after its first, which may already fill its window with large messages."""
 COUNTED_PER_TICK = 512
 """The most backlog entries that one tick adds to the senders' sums."""
-
-E = TypeVar("E", BacklogEntry, BacklogMessage)
 
 
 @dataclass(slots=True)
@@ -225,7 +222,7 @@ class Queues:
         """Yield the same entries as `read`, in the form for a host's stream."""
         return self._paged(self.backlog.messages, audience, after, wanted)
 
-    def _paged(
+    def _paged[E: (BacklogEntry, BacklogMessage)](
         self, query: Callable[[int, int, int], Sequence[E]], audience: int, after: int, wanted: int
     ) -> Iterator[E]:
         queue = self.queues.get(audience) or self.families.get(audience)

@@ -10,7 +10,7 @@ is no quota of the operator's, so it applies to every host.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, queue_of
 from roamcast.middleware.model.host_frames import Data, TopicData
@@ -32,8 +32,6 @@ HELD = "this host is held back until the backend has handled its earlier message
 REPORTED_FOR = 60 * SECOND
 REPORTED_MAX = 100
 """The status lists the senders that were limited most recently, within `REPORTED_FOR`."""
-
-K = TypeVar("K")
 
 
 class Refusal(NamedTuple):
@@ -57,7 +55,7 @@ QUEUE_FULL = Refusal(
 )
 
 
-def _note(times: dict[K, int], key: K, now: int) -> None:
+def _note[K](times: dict[K, int], key: K, now: int) -> None:
     """Make `key` the newest in `times`, which keeps `REPORTED_MAX` keys."""
     times.pop(key, None)
     times[key] = now

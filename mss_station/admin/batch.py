@@ -190,7 +190,7 @@ class BatchEnrolment:
 
     # ---- enrolment ----
 
-    def _prepared(self, rows: Sequence[_Row]) -> Generator[list[Json], None, None]:
+    def _prepared(self, rows: Sequence[_Row]) -> Generator[list[Json]]:
         """Yield the batches whose credentials are durable. The next one is written while the station handles one."""
         with credential_writer(self._folder) as write, ThreadPoolExecutor(1) as thread:
             ahead: Future[list[Json]] | None = None

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.errors import (
@@ -55,7 +55,6 @@ SINGLE_COPY: Final = (
     "it is lost if this station is lost first. To wait for them: mss-station config sync {path}"
 )
 
-T = TypeVar("T")
 
 # The threads of one program wait for each other here. The station would refuse them instead.
 _CONNECTIONS: Final = threading.Semaphore(CLIENTS_MAX // 2)
@@ -155,7 +154,7 @@ class AdminSession:
         return False
 
 
-def look_up(path: Path, read: Callable[[], T]) -> T:
+def look_up[T](path: Path, read: Callable[[], T]) -> T:
     """Return the result of `read`. If that raises NotFound, try again once the station in `path` has caught up.
 
     Raises:
@@ -182,7 +181,7 @@ def await_catch_up(path: Path) -> None:
         return
 
 
-def across_restart(path: Path, change: Callable[[], T]) -> T:
+def across_restart[T](path: Path, change: Callable[[], T]) -> T:
     """Return the result of `change`. If it fails because the station in `path` stops, repeat it after the start.
 
     The directory is not locked meanwhile, so that the station can start. The wait ends after `START_WAIT_S`.
@@ -191,7 +190,7 @@ def across_restart(path: Path, change: Callable[[], T]) -> T:
     while True:
         try:
             return change()
-        except (StartNeeded, StoppedUnconfirmed):
+        except StartNeeded, StoppedUnconfirmed:
             if not any(_is_running(path) for _ in pauses):
                 raise
 
@@ -214,7 +213,7 @@ def confirmations(path: Path, question: Json, seconds: float) -> Iterator[Json |
     while True:
         try:
             answer = _ask(path, request, max(end - time.monotonic(), LAST_ANSWER_S))
-        except (ControlError, TooManyClients):
+        except ControlError, TooManyClients:
             yield None
         else:
             request["mark"] = answer["mark"]
@@ -272,6 +271,6 @@ def session(path: Path, if_unanswered: str) -> Iterator[AdminSession]:
         raise
 
 
-def batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
+def batches[T](items: Sequence[T]) -> Iterator[Sequence[T]]:
     """Split `items` into runs of at most `BATCH`."""
     return (items[start : start + BATCH] for start in range(0, len(items), BATCH))

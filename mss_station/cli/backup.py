@@ -186,7 +186,7 @@ def _recover(options: argparse.Namespace, choices: Recovery) -> str:
     resume = f"to continue, run this with the same options: {command_for('recover', options.dir)}"
     try:
         result = recover(options.dir, choices, Clock().wall(), _progress, lambda: _confirm(options))
-    except (KeyboardInterrupt, JoinInterrupted):
+    except KeyboardInterrupt, JoinInterrupted:
         raise JoinError(f"interrupted; {resume}") from None
     except NotAdmitted as error:
         raise JoinError(f"not admitted in time: {error.state}; {resume}") from error

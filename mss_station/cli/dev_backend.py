@@ -132,5 +132,5 @@ def _answers(port: int) -> bool:
         try:
             connection.request("GET", "/healthz")
             return connection.getresponse().status == HTTPStatus.OK
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return False

@@ -79,7 +79,7 @@ class Child:
             try:
                 record = json.loads(line)
                 level = logging.getLevelNamesMapping()[record["level"].upper()]
-            except (ValueError, KeyError, TypeError):  # a command's last words are plain text
+            except ValueError, KeyError, TypeError:  # a command's last words are plain text
                 self._errors.append(printable(line.rstrip()))
                 continue
             self.last_event = ": ".join(filter(None, (record["event"], record["message"])))

@@ -132,7 +132,7 @@ def message(options: argparse.Namespace) -> int:
     try:
         output.write(json.dumps({"number": answer["number"]}) if options.json else report)
         output.flush()
-    except (output.OutputLost, BrokenPipeError):
+    except output.OutputLost, BrokenPipeError:
         _warn(f"{report}; the output cannot be written")
     return ExitCode.OK
 

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from roamcast.mss_station.config.schema import HOSTS, MARKS, HostRecord, host_key, host_of, key_hash, withdrawn_hash
-
-K = TypeVar("K")
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,7 +237,7 @@ class DeletedHosts:
                 _index(self.hashes, digest, key, is_deleted)
 
 
-def _index(index: dict[K, tuple[str, ...]], key: K, value: str, is_present: bool) -> None:
+def _index[K](index: dict[K, tuple[str, ...]], key: K, value: str, is_present: bool) -> None:
     """Add `value` to `index[key]`, or remove it. For the usual single value, a set would be four times as large."""
     others = tuple(other for other in index.pop(key) if other != value) if key in index else ()
     if values := (*others, value) if is_present else others:

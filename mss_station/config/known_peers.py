@@ -26,5 +26,5 @@ def read_peers(directory: Path) -> list[StationInfo] | None:
     """Return the list of peers, or None if it is missing or unreadable."""
     try:
         return [StationInfo(**peer) for peer in json.loads((directory / PEERS_FILE).read_bytes())]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None

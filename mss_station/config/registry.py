@@ -13,7 +13,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.model.catch_up import CatchUpState
@@ -119,9 +119,6 @@ Change = (
     | LayoutChanged
     | HoldChanged
 )
-
-
-T = TypeVar("T")
 
 
 class Directory(Protocol):
@@ -303,7 +300,7 @@ class ConfigRegistry:
         handler = handlers.get(key[: key.find("/") + 1])
         return [] if handler is None else handler(key, value)
 
-    def _read(
+    def _read[T](
         self,
         key: str,
         value: bytes | None,
@@ -320,7 +317,7 @@ class ConfigRegistry:
         self._set_fault(key, None, changes)
         return result
 
-    def _split(self, key: str, value: bytes | None, split: Callable[[str], T], changes: list[Change]) -> T | None:
+    def _split[T](self, key: str, value: bytes | None, split: Callable[[str], T], changes: list[Change]) -> T | None:
         """Decode the key of a present or deleted entry, as `_read` decodes a value. A deleted entry has no fault."""
         parts = self._read(key, b"", lambda key, _: split(key), changes)
         if value is None:

@@ -47,7 +47,7 @@ def verify(entry: Entry, group: str, public_keys: Sequence[bytes]) -> bool:
     for public in public_keys:
         try:
             Ed25519PublicKey.from_public_bytes(public).verify(entry.signature, message)
-        except (InvalidSignature, ValueError):
+        except InvalidSignature, ValueError:
             continue
         return True
     return False

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from roamcast.middleware.model.rows import TOPIC_KINDS, Kind
 from roamcast.middleware.model.settings import SECOND
@@ -31,8 +31,6 @@ from roamcast.mss_station.system.metrics import Metrics
 
 MESSAGE_KINDS: Final = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
 """The log entries that carry a host's message."""
-
-T = TypeVar("T")
 
 
 STALLED_AFTER: Final = 30 * SECOND
@@ -260,11 +258,11 @@ def link_states(engine: Engine) -> list[Json]:
     return links
 
 
-def or_none(read: Callable[[], T]) -> T | None:
+def or_none[T](read: Callable[[], T]) -> T | None:
     """Return the result of `read`, or None if the disk or the store fails. Raises StoreDamaged."""
     try:
         return read()
     except StoreDamaged:
         raise
-    except (OSError, StoreError):
+    except OSError, StoreError:
         return None

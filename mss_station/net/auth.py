@@ -93,7 +93,7 @@ def has_chosen_id(channel: bytes, part: zmq.Frame) -> bool:
         return False
     try:
         return channel != str(part.get("Identity")).encode()
-    except (zmq.ZMQError, UnicodeDecodeError):
+    except zmq.ZMQError, UnicodeDecodeError:
         return True
 
 

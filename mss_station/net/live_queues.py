@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Hashable, Sized
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from roamcast.middleware.model.settings import MIB, MS
 from roamcast.mss_station.net.live_budget import LiveBudget
@@ -23,20 +23,16 @@ FRAME_BYTES: Final = 256
 RETRY_FIRST: Final = MS
 RETRY_MAX: Final = 128 * MS
 
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
-F = TypeVar("F", bound=Sized)
-
 
 @dataclass(slots=True)
-class _Queue(Generic[T]):
+class _Queue[T]:
     """The (message, bytes charged) pairs of one host, channel or peer, and the sum of those bytes."""
 
     messages: deque[tuple[T, int]]
     size: int = 0
 
 
-class BoundedQueues(Generic[K, T]):
+class BoundedQueues[K: Hashable, T]:
     """One queue of messages per key. The work per message is constant."""
 
     def __init__(self) -> None:
@@ -99,7 +95,7 @@ class BoundedQueues(Generic[K, T]):
         return len(queue.messages) - len(kept)
 
 
-class FairQueues(BoundedQueues[K, T]):
+class FairQueues[K: Hashable, T](BoundedQueues[K, T]):
     """Queues whose senders take turns.
 
     Each sender gets one turn per round, so a flooding one gets no more than the others. A sender without a turn in this
@@ -132,7 +128,7 @@ class FairQueues(BoundedQueues[K, T]):
         return None
 
 
-class LiveOutput(Generic[K, F]):
+class LiveOutput[K: Hashable, F: Sized]:
     """The sender of live frames, with a backlog for each connection whose socket queue is full.
 
     libzmq's queues are short, and fill whenever its I/O thread is descheduled. Longer ones would put more live frames

@@ -13,7 +13,7 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeGuard, TypeVar
+from typing import Any, Final, TypeGuard
 
 import zmq
 
@@ -56,7 +56,6 @@ LAN_PACKET: Final = PEER.mark(LanPacket)
 RETIRED: Final = "retired"
 """The code of the Refusal that informs a station that the group has ended its membership."""
 
-F = TypeVar("F", bound=StationFrame)
 PeerInput = PeerFrame | MailLinkFrame | ClockOffset | CastAfterGap
 Feed = Callable[[int, PeerInput], None]
 """A consumer of (slot, input) from linked peers."""
@@ -408,7 +407,7 @@ class PeerPort:
         due = self.links.next_deadline()
         return due if due is None or not self._flush_at else min(due, *self._flush_at.values())
 
-    def without_copies(self, slot: int, frame: F) -> F | None:
+    def without_copies[F: StationFrame](self, slot: int, frame: F) -> F | None:
         """Return `frame` without the payloads that are in transit to `slot`, or None if nothing is left."""
         sender = self._senders.get(slot)
         new = frame if sender is None else sender.in_transit.without_copies(frame)

@@ -182,7 +182,7 @@ def _deadline(connection: socket.socket, seconds: float) -> Iterator[None]:
             raise OSError(str(error)) from error
         try:
             yield
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             if not has_passed.is_set():
                 raise
         finally:
@@ -200,5 +200,5 @@ def retry_after_s(header: str, now: datetime) -> float:
     try:
         at = parsedate_to_datetime(header)
         return max(0.0, (at.replace(tzinfo=at.tzinfo or UTC) - now).total_seconds())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0

@@ -76,7 +76,7 @@ class Forgetter:
         self._steps = self._steps or self._pass()
         try:
             next(self._steps)
-        except (StopIteration, LanRefused):
+        except StopIteration, LanRefused:
             self._steps, self._ended_at = None, now
 
     def _may_run(self) -> bool:

@@ -86,7 +86,7 @@ def read_state(directory: Path) -> DirectoryState:
         is_empty = not has_foreign_store(directory) and not any((directory / trace).exists() for trace in traces)
         if state.state == "joining" or (state.state == "empty" and is_empty):
             return state
-    except (Error, OSError, ValueError, LookupError, TypeError):
+    except Error, OSError, ValueError, LookupError, TypeError:
         pass
     return DirectoryState("unknown")
 

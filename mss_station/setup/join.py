@@ -233,7 +233,7 @@ def _already_joined(directory: Path, station: NewStation | Rejoin, token: Token)
         return None
     try:
         config, registry = read_group(directory)
-    except (KeyFileError, StoreError):  # reported by the later steps
+    except KeyFileError, StoreError:  # reported by the later steps
         return None
     info = config.info
     named = (

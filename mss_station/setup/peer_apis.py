@@ -60,7 +60,7 @@ class PeerApis:
             id, group, run = (str(found[key]) for key in ("id", "group", "run"))
             peers = tuple(map(str, found["peers"]))
             return DirectoryState(found["state"], id, group, peers, run, found["running"] is True, stations)
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             raise NoAnswer(f"{url} is not the API of a station") from None
 
     def invite(self, url: str) -> str:
@@ -98,7 +98,7 @@ class ApiClient:
             raise NoAnswer(f"{url} does not answer ({getattr(error, 'strerror', None) or error})") from None
         try:
             answer = json.loads(content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             answer = None
         if response.status in (401, 403):
             raise NoAnswer(f"{url} refuses the token; {self._if_refused}")

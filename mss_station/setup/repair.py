@@ -68,7 +68,7 @@ def _cannot_start(directory: Path) -> bool:
     """Return whether the station awaits a repair. It may still be running after `backup` has marked it."""
     try:
         ControlConnection(directory).close()
-    except (ControlError, TooManyClients):
+    except ControlError, TooManyClients:
         return damage_advice(directory) is not None or join_files.has_begun(directory)
     return False
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
@@ -25,8 +25,6 @@ from roamcast.mss_station.store.schema import stored_columns
 from roamcast.mss_station.store.tables import LOG_TAIL
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.segment.tail import decode_tail
-
-T = TypeVar("T")
 
 SCRATCH: Final = "salvaging"
 FIXED_HEADER: Final = {0: b"SQLite format 3\0\x10\0\2\2\0\x40\x20\x20", 44: b"\0\0\0\4", 56: b"\0\0\0\1"}
@@ -86,7 +84,7 @@ def salvage_mail(directory: Path, own: schema.StationRecord, names: dict[int, st
     return _read(directory, own.generation, read)
 
 
-def _read(directory: Path, generation: int, read: Callable[[Connection], T]) -> T | None:
+def _read[T](directory: Path, generation: int, read: Callable[[Connection], T]) -> T | None:
     """Return the result of `read`, or None if it fails or the store is another station's."""
     path = directory / STORE_NAME
 

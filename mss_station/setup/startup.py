@@ -160,7 +160,7 @@ class Startup:
                 continue
             try:
                 info = read_station(file.parent).info
-            except (Error, OSError):
+            except Error, OSError:
                 continue
             if (join_files.id_stem(info.id), info.group) == (self._own.id, self._own.group):
                 (directory / WAITING_FILE).unlink(missing_ok=True)

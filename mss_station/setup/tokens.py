@@ -84,7 +84,7 @@ def deleted_from(path: Path, tokens: Iterable[ApiToken]) -> list[ApiToken]:
     """Return those of `tokens` that an invalid file no longer has outside its comments; none if it is unreadable."""
     try:
         lines = [line.partition("#")[0] for line in decode_text(read_file(path)).splitlines()]
-    except (KeyFileError, TextError):
+    except KeyFileError, TextError:
         return []
     return [token for token in tokens if not any(token.secret in line for line in lines)]
 

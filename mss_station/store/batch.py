@@ -211,7 +211,7 @@ class Batch:
     def _write_counters(self, connection: Connection) -> None:
         for slot, counters in self._streams.items():
             if stored := STREAM.get(connection, slot):
-                STREAM.update(connection, [(slot, *map(max, counters, stored[1:]))])
+                STREAM.update(connection, [(slot, *map(max, counters, stored[1:], strict=False))])
             else:
                 STREAM.insert(connection, [(slot, *counters)])
         if self._last_position or self._hlc or self._own:

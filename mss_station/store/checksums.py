@@ -37,9 +37,9 @@ class RowChecksum:
         # Chained maps, because a loop in Python would take twice as long for every message.
         sums: Iterable[int] = map(crc32, starmap(self._pack, map(self._integers, rows)))
         for blob in self._blobs:
-            sums = map(crc32, map(blob, rows), sums)
+            sums = map(crc32, map(blob, rows), sums, strict=True)
         if self._others:
-            sums = map(crc32, map(str.encode, map(ascii, map(self._others, rows))), sums)
+            sums = map(crc32, map(str.encode, map(ascii, map(self._others, rows))), sums, strict=True)
         return list(sums)
 
     def as_stored(self, rows: Sequence[Values]) -> Sequence[Values]:

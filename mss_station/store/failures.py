@@ -7,16 +7,13 @@ import sqlite3
 import struct
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from roamcast.middleware.errors import Error, InvariantError
 from roamcast.mss_station.errors import StoreBusy, StoreDamaged, StoreError, StoreFull, StoreUnusable, StoreUnwritable
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.reserve import free_bytes
 from roamcast.mss_station.system.markers import quoted, repair_remedy, with_remedy
-
-T = TypeVar("T")
-E = TypeVar("E", bound=StoreError)
 
 FULL_BELOW_BYTES: Final = 1 << 20
 """With less free space, an "I/O error" counts as a full disk (shared memory, delayed allocation, quotas)."""
@@ -36,11 +33,11 @@ OTHER_SCHEMA: Final = re.compile(
 """SQLite's messages for a statement that does not match the tables, which means that the schema is corrupt."""
 
 
-def translate_errors(path: Path, work: Callable[[], T]) -> T:
+def translate_errors[T](path: Path, work: Callable[[], T]) -> T:
     """Return the result of `work`, translating SQLite and decoding errors of the store at `path` into StoreError."""
     try:
         return work()
-    except (Error, UnicodeEncodeError):  # the second is about a parameter, and not about the store
+    except Error, UnicodeEncodeError:  # the second is about a parameter, and not about the store
         raise
     except (sqlite3.DataError, ValueError, TypeError, struct.error) as error:  # the first is for an impossible length
         raise damaged(path, str(error)) from error
@@ -56,7 +53,7 @@ class Guard:
         self.unusable: StoreUnusable | None = None
         """The reason for which the store must not be changed."""
 
-    def run(self, work: Callable[[], T]) -> T:
+    def run[T](self, work: Callable[[], T]) -> T:
         """Return the result of `work`. Raises as `translate_errors`."""
         try:
             return translate_errors(self._path, work)
@@ -91,7 +88,7 @@ def failure(error: sqlite3.Error, path: Path) -> Exception:
     return InvariantError(f"{path}: {type(error).__name__}: {error}")
 
 
-def needing_repair(kind: type[E], path: Path, diagnosis: str) -> E:
+def needing_repair[E: StoreError](kind: type[E], path: Path, diagnosis: str) -> E:
     """Return an error that calls for replacing the store at `path`. The remedy completes the text `diagnosis`."""
     error = kind(with_remedy(f"{path}: {diagnosis}", path.parent))
     error.diagnosis = f"{path}: {diagnosis}"

@@ -113,7 +113,7 @@ class OpenFiles:
             try:
                 if _file_id(name) != opened:
                     return Path(name)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 return Path(name)
             except OSError:
                 continue  # no evidence either way

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TypeVar
 
 from roamcast.middleware.model.config_records import Entry, LanImage, PutFound, PutHistory
 from roamcast.mss_station.store import opening
@@ -27,8 +26,6 @@ from roamcast.mss_station.store.replicated import load_expired
 from roamcast.mss_station.store.schema import SCHEMA_VERSION
 from roamcast.mss_station.store.tail import PutTail, load_tail
 from roamcast.mss_station.store.verification import verify
-
-T = TypeVar("T")
 
 
 def read_lan(directory: Path) -> LanImage:
@@ -98,7 +95,7 @@ def verify_store(directory: Path) -> None:
     _read_only(directory, lambda connection: verify(connection, directory / STORE_NAME))
 
 
-def _read_only(directory: Path, read: Callable[[Connection], T]) -> T:
+def _read_only[T](directory: Path, read: Callable[[Connection], T]) -> T:
     path = directory / STORE_NAME
 
     def attempt() -> T:

@@ -86,7 +86,7 @@ class Table:
         try:
             if self.checksums(found) == list(map(self._stored_checksum, found)):
                 return
-        except (TypeError, struct.error):
+        except TypeError, struct.error:
             pass  # the loop finds the row
         for values in found:
             if not self.is_intact(connection, values[: self.width], values[self.width]):
@@ -117,7 +117,7 @@ class Table:
             while found := cursor.fetchmany(ROWS_PER_FETCH):
                 self.verify(connection, found)
                 keys = [*keys[-1:], *map(self.key_of, found)]
-                if not all(map(lt, keys, keys[1:])):
+                if not all(map(lt, keys, keys[1:], strict=False)):
                     raise Corrupt(f"the rows of {self.name} are out of order")
                 yield found
 
@@ -211,7 +211,7 @@ class Table:
                 checksums.append(excerpt.checksums(list(map(extract, rows))))
         except (TypeError, struct.error) as error:  # the caller would take these for damage
             raise InvariantError(f"a value does not fit its column in {self.name}: {error}") from error
-        return connection.executemany(statement, map(concat, zip(*checksums, strict=True), rows)).rowcount
+        return connection.executemany(statement, map(concat, zip(*checksums, strict=True), rows, strict=True)).rowcount
 
     def _add_to_count(self, connection: Connection, rows: int) -> None:
         if rows and self.is_counted:

@@ -37,5 +37,5 @@ def utc_text(wall: int) -> str:
     """Format a time given in UTC microseconds."""
     try:
         return datetime.fromtimestamp(wall / SECOND, UTC).strftime("%Y-%m-%d %H:%M:%S")
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{wall} us after 1970"

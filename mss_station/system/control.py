@@ -110,7 +110,7 @@ class ControlConnection:
         try:
             with socket_address(directory) as address:
                 self._connection.connect(address)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             raise NotRunning(f"no station runs on {directory}") from None
         except BlockingIOError:
             raise TooManyClients(
@@ -128,7 +128,7 @@ class ControlConnection:
         self._connection.settimeout(ANSWER_TIMEOUT_S)
         try:
             self._connection.sendall(json.dumps(request).encode() + b"\n")
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             self._is_unsent = True  # the station has disconnected, and its last answer may give the reason
         except OSError as error:
             raise ControlError(f"the station on {self._directory} does not answer ({error})") from error

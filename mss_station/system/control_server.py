@@ -177,7 +177,7 @@ class ControlServer:
         client.active_at = self._clock()
         try:
             request = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             request = None
         if isinstance(request, dict):
             self._handle(client, request)

@@ -73,5 +73,5 @@ def how_to_start(path: Path) -> str:
 def _read(file: Path) -> str | None:
     try:
         return file.read_text("utf-8").strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

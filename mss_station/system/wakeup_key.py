@@ -27,7 +27,7 @@ def wakeup_key(directory: Path) -> bytes:
     try:
         text = read_token(decode_text(read_file(path, private=True))).removeprefix(PREFIX).rstrip("=")
         key = base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
-    except (TextError, ValueError):
+    except TextError, ValueError:
         key = b""
     if len(key) < KEY_BYTES_MIN:
         raise KeyFileError(

@@ -101,7 +101,7 @@ class Forked:
                 process = server.request([theirs.fileno(), *streams])
                 self.pid = _receive_pid(self._channel, process)
             self._channel.sendall(pickle.dumps((main, dict(environment), os.getcwd())))
-        except (ConnectionError, struct.error):
+        except ConnectionError, struct.error:
             self._channel.close()
             raise GroupError("the process that starts stations has ended; its error is on standard error") from None
         self._channel.setblocking(False)

@@ -173,7 +173,7 @@ class LocalStation:
         """Return the result of `mss-station status --json`, or None if the station does not answer."""
         try:
             status: dict[str, Any] = check_answer(ask(self.directory, {"command": "status"}))["status"]
-        except (ControlError, NotNow):
+        except ControlError, NotNow:
             return None
         return status
 

@@ -27,5 +27,5 @@ def without_additions(current: Any, recorded: Any) -> Any:
     if isinstance(current, dict) and isinstance(recorded, dict):
         return {key: without_additions(item, recorded[key]) for key, item in current.items() if key in recorded}
     if isinstance(current, list) and isinstance(recorded, list) and len(current) == len(recorded):
-        return list(map(without_additions, current, recorded))
+        return list(map(without_additions, current, recorded, strict=False))
     return current

@@ -91,7 +91,7 @@ def _assigned_attributes(method: Any) -> Iterator[str]:
     for instruction in dis.get_instructions(method):
         if instruction.opname == "STORE_ATTR" and loaded == "self":
             yield instruction.argval
-        # From Python 3.13 one instruction may load two variables.
+        # One instruction may load two variables.
         argument = instruction.argval
         loaded = argument[-1] if isinstance(argument, tuple) and argument else argument
 

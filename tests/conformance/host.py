@@ -64,7 +64,7 @@ class Host:
                 self.answers[line["id"]] = line
             if "body" in line:
                 line["body"] = base64.b64decode(line["body"]).decode(errors="surrogateescape")
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             line = {"type": "malformed", "text": text}
         with self._arrived:
             self.lines.append(line)

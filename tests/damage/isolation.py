@@ -11,11 +11,8 @@ import tempfile
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from roamcast.mss_station.testing.fork_server import Forked, ForkServer
-
-T = TypeVar("T")
 
 CPU_S = 60
 ELAPSED_S = 600
@@ -28,7 +25,7 @@ class Died(Exception):
     """The process has ended without a result."""
 
 
-def isolated(work: Callable[[], T]) -> T:
+def isolated[T](work: Callable[[], T]) -> T:
     """Return the result of a picklable function from a forked process. Raises Died."""
     read, write = os.pipe()
     with open(read, "rb") as answer, open(os.devnull) as nothing, tempfile.TemporaryFile() as log:

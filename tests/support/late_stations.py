@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from examples.support.cluster import Cluster, Station
 from roamcast.mss_station import Error, NewHost
@@ -13,8 +12,6 @@ from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.store import read_lan
 from tests.support.incoming_links import reconnect, throttle
 from tests.support.waiting import TIMEOUT_S, until
-
-T = TypeVar("T")
 
 BITS_PER_S = 320_000
 """Carries about 100 hosts a second, however fast the machine is, and lets heartbeats through in time."""
@@ -87,7 +84,7 @@ def _entries(station: Station) -> int:
     return len(read_lan(station.directory).entries)
 
 
-def repeated(change: Callable[[], T]) -> T:
+def repeated[T](change: Callable[[], T]) -> T:
     """Return the result of a change, and repeat it while it fails because a station is catching up."""
 
     def attempt() -> list[T]:

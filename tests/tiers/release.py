@@ -21,10 +21,10 @@ class Part:
 
 
 PARTS = {
-    "audit": Part(["tests/unit/analytics", "tests/integration/analytics"], ["spark35"]),
+    "audit": Part(["tests/unit/analytics", "tests/integration/analytics"]),
     "agents": Part(
         ["tests/conformance", "tests/integration/kotlin", "tests/integration/web"],
-        ["agent59", "agent-py313", "agent-py315"],
+        ["agent59"],
     ),
     "benchmarks": Part(
         [f"tests/integration/{name}" for name in ("benchmarks", "containers", "project", "soak")],

@@ -56,7 +56,7 @@ class SignedBy:
             return False
         try:
             Ed25519PublicKey.from_public_bytes(public).verify(signature, message)
-        except (InvalidSignature, ValueError):
+        except InvalidSignature, ValueError:
             return False
         return True
 

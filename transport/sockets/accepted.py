@@ -56,7 +56,7 @@ def _counters(connection: socket.socket) -> SocketCounters | None:
     try:
         sent, received = TCP_COUNTS.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size))
         waiting, unsent = _queued(connection, termios.FIONREAD), _queued(connection, termios.TIOCOUTQ)
-    except (OSError, AttributeError, struct.error):
+    except OSError, AttributeError, struct.error:
         return None
     return SocketCounters(received - waiting, waiting, sent, unsent)
 

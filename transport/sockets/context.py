@@ -45,7 +45,7 @@ def started_context() -> zmq.Context[zmq.Socket[bytes]]:
     try:
         # `context.socket` would run Python code before it reaches this compiled class.
         call_with_free(START_DESCRIPTORS, partial(zmq.backend.Socket, context, zmq.PAIR)).close()
-    except (OSError, zmq.ZMQError):
+    except OSError, zmq.ZMQError:
         context.term()
         raise
     return context

@@ -22,7 +22,7 @@ def raise_file_limit(wanted: int = FILES_MAX) -> int:
     while files > soft:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
-        except (ValueError, OSError):
+        except ValueError, OSError:
             files = MACOS_OPEN_MAX if files > MACOS_OPEN_MAX else files // 2
         else:
             return resource.getrlimit(resource.RLIMIT_NOFILE)[0]  # the system may have granted less
@@ -39,5 +39,5 @@ def count_open_files() -> int:
     """Return the number of this process's open descriptors, or 0 if the system does not tell."""
     try:
         return len(os.listdir("/dev/fd"))
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return 0

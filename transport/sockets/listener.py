@@ -79,6 +79,6 @@ def bind_candidates(endpoint: str) -> tuple[str, ...]:
 def _is_interface(name: str) -> bool:
     try:
         socket.if_nametoindex(name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

@@ -74,6 +74,6 @@ def is_ipv6(address: str) -> bool:
 def _is_numeric(host: str) -> bool:
     try:
         socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host.partition("%")[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

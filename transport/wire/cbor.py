@@ -15,14 +15,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from struct import Struct
 from struct import error as StructError
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cbor2 import dumps
 
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import EXTRA_BYTES_MAX, EXTRA_ELEMENTS_MAX, NESTING_MAX
-
-T = TypeVar("T")
 
 UINT, NINT, BYTES, TEXT, ARRAY, MAP, TAG, SIMPLE = range(8)
 MAJOR_NAMES: Final = ("unsigned", "negative", "bytes", "text", "array", "map", "tag", "simple")
@@ -222,7 +220,7 @@ class Reader:
             self.simple((FALSE, TRUE, NULL))
 
 
-def read_whole(data: bytes, bytes_max: int, read: Callable[[Reader], T]) -> T:
+def read_whole[T](data: bytes, bytes_max: int, read: Callable[[Reader], T]) -> T:
     """Apply `read` to `data` and return its result.
 
     Raises:

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 
 from roamcast.middleware.model import payloads
 from roamcast.transport import limits
 from roamcast.transport.wire.cbor import NULL, Reader, encode
 from roamcast.transport.wire.schema import NAME, NATURAL, Field, Layout, group, integer, optional
 
-F = TypeVar("F")
 MessageKey = tuple[str, int, int]
 """The sender's name, the low 32 bits of its incarnation, and its sequence number for the message."""
 
@@ -61,7 +60,7 @@ def _read_plain(reader: Reader) -> list[Any]:
     return [texts, _KEY.read(reader)]
 
 
-class MessageLayout(Layout[F]):
+class MessageLayout[F](Layout[F]):
     """A frame with a `body`. The message's properties are an element between the fields `added` and `later`."""
 
     def __init__(

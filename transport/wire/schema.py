@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, fields
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from cbor2 import dumps
 
@@ -24,8 +24,6 @@ from roamcast.middleware.model.host_frames import PROTOCOL_VERSION
 from roamcast.transport import limits
 from roamcast.transport.errors import DecodeError, OtherVersion, UnknownKind
 from roamcast.transport.wire.cbor import FALSE, NULL, TRUE, TRUNCATED, Reader, read_whole
-
-F = TypeVar("F")
 
 
 def _identity(value: Any) -> Any:
@@ -146,7 +144,7 @@ FLAG = Field(lambda reader: reader.simple((FALSE, TRUE)) == TRUE)
 VERSION = group(integer(0, limits.VERSION_MAX), integer(0, limits.VERSION_MAX))
 
 
-class Layout(Generic[F]):
+class Layout[F]:
     """The encoding of one frame: its kind number, its dataclass, and one `Field` per dataclass field, in order.
 
     Args:
@@ -180,7 +178,7 @@ class Layout(Generic[F]):
         return [self.kind, *values]
 
 
-class LinkSchema(Generic[F]):
+class LinkSchema[F]:
     """The codec of all frames that may travel in one direction on a connection.
 
     Args:

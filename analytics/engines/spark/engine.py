@@ -6,7 +6,6 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
-from functools import cached_property
 from typing import TYPE_CHECKING
 
 import pyarrow as pa
@@ -17,7 +16,6 @@ from roamcast.analytics.engines.interface import (
     LineWriter,
     PartitionTask,
     Row,
-    T,
     apply_to_groups,
 )
 from roamcast.analytics.engines.spark import tuning
@@ -75,7 +73,7 @@ class SparkEngine:
         scratch: The default for `staging` if the tasks run on this machine.
 
     Raises:
-        EngineError: The staging directory cannot be created.
+        EngineError: Spark is too old, or the staging directory cannot be created.
     """
 
     hash_function = "xxhash64"
@@ -89,6 +87,8 @@ class SparkEngine:
         shares_frames: bool = False,
         scratch: str | None = None,
     ) -> None:
+        if session.version.startswith("3."):
+            raise EngineError(f"Spark {session.version} is too old; use Spark 4, or the local engine")
         self.session = session
         copy = private_copy(session)
         self._is_private = copy is not None and not shares_frames
@@ -172,7 +172,7 @@ class SparkEngine:
         """See `Engine`."""
         return self._jobs.labelled(step)
 
-    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+    def together[T](self, calls: Sequence[Callable[[], T]]) -> list[T]:
         """See `Engine`."""
         return self._jobs.together(calls)
 
@@ -184,8 +184,8 @@ class SparkEngine:
     def put(self, name: str, table: pa.Table) -> None:
         """See `Engine`."""
         with engine_errors("Spark failed"):
-            # Spark 3 takes no Arrow table, and Spark Connect no empty one.
-            is_accepted = not self._is_spark_3 and (len(table) > 0 or self._context is not None)
+            # Spark Connect takes no empty Arrow table.
+            is_accepted = len(table) > 0 or self._context is not None
             if is_accepted and len(table) <= tuning.SMALL_ROWS:
                 self._register(name, self._session.createDataFrame(table.combine_chunks()), len(table))
                 if self._is_private:  # `createDataFrame` makes its session the active one, which must be the caller's
@@ -248,8 +248,6 @@ class SparkEngine:
         self._sizes.pop(name, None)
         with suppress(Exception):  # Spark may have ended, and that is reported elsewhere
             self._session.catalog.dropTempView(name)
-            if self._is_spark_3:
-                self._session.catalog.dropTempView(f"{name}_frame")
         self._executors.remove(name)
         if self._staging is not None:
             self._staging.remove(name)
@@ -345,19 +343,9 @@ class SparkEngine:
         # Spark drops the parts of a plan that read a table which it knows to be empty.
         self._register(name, stored.frame if stored.rows else stored.frame.limit(0), stored.rows)
 
-    @cached_property
-    def _is_spark_3(self) -> bool:
-        return self.session.version.startswith("3.")
-
     def _register(self, name: str, frame: DataFrame, rows: int | None) -> None:
         self._frames[name] = frame
-        if self._is_spark_3:
-            # The columns of a frame keep their identities, and Spark 3 fails to resolve some statements that read it
-            # twice. A view that is defined in SQL gives each reader new ones.
-            frame.createOrReplaceTempView(f"{name}_frame")
-            self._session.sql(f"CREATE OR REPLACE TEMPORARY VIEW {name} AS SELECT * FROM {name}_frame")
-        else:
-            frame.createOrReplaceTempView(name)
+        frame.createOrReplaceTempView(name)
         if rows is not None:
             self._sizes[name] = rows
 

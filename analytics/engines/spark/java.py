@@ -30,9 +30,8 @@ class Versions(NamedTuple):
 
 
 VERSIONS = {
-    (3, 5): Versions(8, 20, advised=17),  # its Arrow calls a constructor that Java 21 has changed
     (4, 0): Versions(17, 22, advised=21),  # Hadoop 3.4.1 fails from Java 23 on, and the Arrow of Spark 4.1 on 25
-    (4, 2): Versions(17, 25, advised=21),
+    (4, 2): Versions(17, 25, advised=25),
 }
 """Each entry holds from its release of Spark until the next entry."""
 
@@ -168,6 +167,6 @@ def _output_of(command: list[str], variables: Mapping[str, str]) -> str:
     """Run Java and return its output, which is empty if it fails."""
     try:
         done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, timeout=60)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return os.fsdecode(done.stderr + done.stdout) if done.returncode == 0 else ""

@@ -11,14 +11,13 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from roamcast.analytics.engines.interface import EngineError
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-T = TypeVar("T")
 
 DESCRIPTION = "spark.job.description"
 THREADS = 3
@@ -64,7 +63,7 @@ class Jobs:
                     undo.callback(context.removeJobTag, self._tag)
         try:
             yield
-        except (KeyboardInterrupt, SystemExit):
+        except KeyboardInterrupt, SystemExit:
             # This thread's connection to the JVM may still be waiting for the job.
             canceller = threading.Thread(target=self._cancel_jobs)
             canceller.start()
@@ -74,7 +73,7 @@ class Jobs:
             with suppress(Exception):
                 undo.close()
 
-    def together(self, calls: Sequence[Callable[[], T]]) -> list[T]:
+    def together[T](self, calls: Sequence[Callable[[], T]]) -> list[T]:
         """See `Engine`. The caller makes each call that no thread has begun, so nested uses cannot starve."""
         if self._pool is None or len(calls) < 2:
             return [call() for call in calls]
@@ -96,7 +95,7 @@ class Jobs:
             if is_outermost:
                 self._thread.is_busy, self._failure = False, None
 
-    def _in_thread(self, call: Callable[[], T]) -> T:
+    def _in_thread[T](self, call: Callable[[], T]) -> T:
         assert self._context is not None
         if not getattr(self._thread, "is_busy", False):
             self._thread.is_busy = self._thread.has_tag = True

@@ -138,7 +138,7 @@ def _defaults(environment: Mapping[str, str]) -> str:
     folder = environment.get("SPARK_CONF_DIR") or os.path.join(environment.get("SPARK_HOME", ""), "conf")
     try:
         return Path(folder, "spark-defaults.conf").read_text()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return ""
 
 

@@ -124,10 +124,9 @@ class ExecutorStore:
 
     def save(self, name: str, frame: DataFrame) -> StoredTable:
         """See `Store`."""
-        # Renaming gives the columns new identities. Spark 3.5 confuses them with those of the source tables otherwise.
         # A checkpoint's constraints can name columns that it lacks, on which the optimiser fails if a union reads it
         # directly. The spare column forces a projection in between, which discards them.
-        padded = frame.selectExpr(*(f"`{column}` AS `{column}`" for column in frame.columns), f"0 AS {SPARE}")
+        padded = frame.selectExpr("*", f"0 AS {SPARE}")
         checkpoint = padded.localCheckpoint(eager=not self._has_jvm)
         kept = checkpoint.drop(SPARE)
         if not self._has_jvm:

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from random import Random
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.backlog import MemoryBacklog
@@ -19,9 +19,7 @@ from roamcast.middleware.model.invitations import InvitationImage
 from roamcast.middleware.model.rows import MessageId, Row
 from roamcast.middleware.model.writes import DurableState
 
-State = TypeVar("State")
-
-Apply = Callable[[State, tuple[Any, ...]], None]
+type Apply[State] = Callable[[State, tuple[Any, ...]], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +65,7 @@ def parse_disk_faults(names: Sequence[str], owner: str) -> tuple[DiskFault, ...]
     return tuple(faults)
 
 
-class Disk(Generic[State]):
+class Disk[State]:
     """The durable storage of one process. `state` holds what is durable; `load` returns a copy for a new boot."""
 
     def __init__(
@@ -143,7 +141,7 @@ class Disk(Generic[State]):
                 if not gone:
                     try:
                         self._apply(state, (fact,))
-                    except (KeyError, IndexError, AttributeError):
+                    except KeyError, IndexError, AttributeError:
                         continue  # the fact refers to one that was lost
         self.state = state
         self._base = self._copy(state)

@@ -16,7 +16,7 @@ def encode_item(item: Item) -> bytes:
     """Encode a payload. Version 2 of marshal is used because it gives equal bytes for equal values."""
     plain = (item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), item.body)
     dates = (item.time, item.expires) if item.expires else ()
-    fields = (*plain, item.topic, item.hlc, *dates) if item.topic or dates else plain
+    fields: tuple[Any, ...] = (*plain, item.topic, item.hlc, *dates) if item.topic or dates else plain
     return marshal.dumps(fields, 2)
 
 

@@ -88,7 +88,7 @@ class Send:
 
 
 Step = Dequeued | Store | Send
-Process = Generator[Step | None, None, None]
+Process = Generator[Step | None]
 """A part of `management`. It yields None while it waits in `dequeue`."""
 
 

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping
 from dataclasses import fields
 from pathlib import PurePath
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from roamcast.middleware.simulator.engine.randomness import stream
 from roamcast.middleware.simulator.engine.result import Result, RunOptions, Violation
@@ -17,10 +17,8 @@ TAIL_EVENTS = 40
 """Number of trace events that the result of a failed run includes."""
 TRACEBACK_FRAMES = 6
 
-OptionsT = TypeVar("OptionsT", bound=RunOptions)
 
-
-class Draw(Generic[OptionsT]):
+class Draw[OptionsT: RunOptions]:
     """Draws the options of one seed and applies the user's overrides.
 
     Every value comes from a random stream of its own, so overriding or adding an option does not shift the others.
@@ -84,7 +82,7 @@ def require_one_of(kind: str, value: object, valid: Collection[str]) -> None:
         raise ValueError(f"no {kind} {value!r}; choose from {', '.join(valid)}")
 
 
-class Run(ABC, Generic[OptionsT]):
+class Run[OptionsT: RunOptions](ABC):
     """Base class of the simulation of one seed. A subclass builds its nodes and checkers and defines the phases."""
 
     EVENTS_MAX: ClassVar[int]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Annotated, Final, Generic, TypeVar
+from typing import Annotated, Final
 
 from fastapi import Depends, Path, Query
 from pydantic import BaseModel, ConfigDict, Field
@@ -17,7 +17,6 @@ NAMES_MAX: Final = 1_000
 NAME_PATTERN: Final = f"^{NAME.pattern}$"
 GROUP_PATTERN: Final = f"^@?{NAME.pattern}$"
 
-T = TypeVar("T")
 
 Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 NameInPath = Annotated[str, Path(pattern=NAME_PATTERN)]
@@ -29,7 +28,7 @@ class Body(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True, str_strip_whitespace=True)
 
 
-class Page(BaseModel, Generic[T]):
+class Page[T](BaseModel):
     """Part of a list that is sorted by name."""
 
     items: list[T]
@@ -43,7 +42,7 @@ class Window:
     after: str
     limit: int
 
-    def of(self, items: Iterable[T], name: Callable[[T], str]) -> Page[T]:
+    def of[T](self, items: Iterable[T], name: Callable[[T], str]) -> Page[T]:
         """Return that part of `items`, which are sorted by `name`."""
         rest = [item for item in items if name(item) > self.after]
         return Page(items=rest[: self.limit], next=name(rest[self.limit - 1]) if len(rest) > self.limit else None)

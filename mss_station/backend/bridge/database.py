@@ -74,7 +74,7 @@ class Database:
         self._url = _DRIVER.sub("", url.lstrip("\ufeff").strip())
         try:
             self._given = {name: str(value) for name, value in conninfo_to_dict(self._url).items()}
-        except (psycopg.Error, UnicodeError):
+        except psycopg.Error, UnicodeError:
             raise UsageError(BAD_URL) from None
         # After an unescaped delimiter, the rest of a password is read as one of these, and errors would quote it.
         hosts = [host for host in self._given.get("host", "").split(",") if not host.startswith("/")]

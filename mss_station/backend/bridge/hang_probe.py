@@ -111,7 +111,7 @@ def session_probe(
                 [(_, started_now)] = probe.execute(IDENTITY)
                 if started_now == started and not _is_superseded(probe, others):
                     return not is_pooled and _is_statement_lost(probe, pid, silence)
-        except (ConnectionTimeout, NoAnswer):
+        except ConnectionTimeout, NoAnswer:
             if is_pooled and silence.seconds < POOLED_SILENCE_S:
                 return False
         except psycopg.Error:  # a refusal is an answer, for example at max_connections

@@ -87,7 +87,7 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
                 _apply(connection, database, credential, wait_s)
             _log.info("migrated: the schema %s has version %d, revision %d", database.schema, VERSION, REVISION)
             return
-        except (errors.LockNotAvailable, errors.DeadlockDetected):
+        except errors.LockNotAvailable, errors.DeadlockDetected:
             _log.warning("migration_waits: %s", BLOCKED)
         except (errors.InsufficientPrivilege, errors.DuplicateTable, errors.InvalidFunctionDefinition) as error:
             problem = "cannot be set up"

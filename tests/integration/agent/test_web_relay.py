@@ -248,9 +248,8 @@ def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(
     tls = read_certificate(tmp_path / "client.crt", tmp_path / "client.key")
     proxy = stack.enter_context(closing(ConnectProxy(relay.url, tls=tls)))
     options = {"via": "relay", "relays": [relay.url.replace("ws:", "wss:")], "proxy": f"https://{proxy.address}"}
-    plain = stack.enter_context(closing(ConnectProxy(relay.url)))  # Python 3.11.2 loses an error of TLS within TLS
-    for trusted, url, whose in (("broker", options["proxy"], "proxy's"), ("client", f"http://{plain.address}", "its")):
-        with group.agent("banker", ssl=trust(trusted), wait=False, **options | {"proxy": url}) as agent:
+    for trusted, whose in (("broker", "proxy's"), ("client", "its")):
+        with group.agent("banker", ssl=trust(trusted), wait=False, **options) as agent:
             problem(agent, f"{whose} certificate is not trusted")
     with group.agent("banker", ssl=trust("broker", "client"), **options) as agent:
         echo(agent, os.urandom(100_000))

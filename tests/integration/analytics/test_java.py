@@ -49,10 +49,8 @@ def test_java_home_comes_first(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("release", "at_home", "on_path", "chosen"),
     [
-        ("3.5.0", "21.0.1", "17.0.9", "path"),
-        ("3.5.2+vendor.1", "1.8.0_292", "17.0.9", "home"),
         ("4.0.0", "25", "21.0.1", "path"),
-        ("4.0.0", "22", "21.0.1", "home"),
+        ("4.0.0+vendor.1", "22", "21.0.1", "home"),
         ("4.1.0.dev1", "23", "17", "path"),
         ("4.3.0", "25.0.2", "17", "home"),
         ("4.3.0", "11.0.2", "21.0.1", "path"),

@@ -264,12 +264,18 @@ def test_a_task_that_fails_is_one_line(spark: SparkEngine) -> None:
 def test_a_failure_on_too_new_a_java_names_the_one_to_install(
     spark: SparkEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(java, "VERSIONS", {(3, 5): java.Versions(6, 7, advised=7)})
+    monkeypatch.setattr(java, "VERSIONS", {(4, 0): java.Versions(6, 7, advised=7)})
     with pytest.raises(EngineError, match=r"no_table.*; Java \d+ is too new: .* needs Java 6 to 7\. Install Java 7 "):
         spark.rows("SELECT * FROM no_table")
-    monkeypatch.setattr(java, "VERSIONS", {(3, 5): java.Versions(6, 99, advised=7)})
+    monkeypatch.setattr(java, "VERSIONS", {(4, 0): java.Versions(6, 99, advised=7)})
     with pytest.raises(EngineError, match=r"no_table(?!.*too new)"):
         spark.rows("SELECT * FROM no_table")
+
+
+def test_spark_3_is_refused_with_the_remedy(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(type(spark.session), "version", "3.5.2")
+    with pytest.raises(EngineError, match=r"Spark 3\.5\.2 is too old; use Spark 4"):
+        SparkEngine(spark.session)
 
 
 def test_unusable_locations_are_refused(spark: SparkEngine, tmp_path: Path) -> None:

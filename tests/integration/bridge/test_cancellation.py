@@ -56,7 +56,7 @@ def test_a_cancellation_within_a_handler_fails_only_its_row(tables):
         raise ValueError("no")
 
     async def handle(db, row):
-        if row.text == "a-group":  # before Python 3.13, this leaves the task marked as cancelling
+        if row.text == "a-group":
             async with asyncio.TaskGroup() as group:
                 group.create_task(fail())
         if row.text == "b-awaits":

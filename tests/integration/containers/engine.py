@@ -39,7 +39,7 @@ def check_machine() -> None:
     """Skip the test where the engine cannot run; see `lacking`."""
     if os.geteuid() != 0:
         lacking("root for the container tests", "run them as root on Debian")
-    for name in ("podman", "runc", "catatonit", "iptables", "ip", "debootstrap", "curl", "openssl"):
+    for name in ("podman", "runc", "catatonit", "iptables", "ip", "debootstrap", "micromamba", "curl", "openssl"):
         find_tool(name)
     for name in ("netavark", "aardvark-dns"):
         if not any(Path(folder, name).exists() for folder in ("/usr/lib/podman", "/usr/libexec/podman")):
@@ -83,8 +83,9 @@ class Engine:
 
     def load_stand_ins(self) -> None:
         self.run("podman", "import", stand_ins.system_archive(find_tool("debootstrap")), "localhost/trixie")
+        python = stand_ins.python(find_tool("micromamba"))
         for stage, name in stand_ins.IMAGES.items():
-            self._build("--target", stage, "--tag", name, stand_ins.RECIPES)
+            self._build("--volume", f"{python}:/mnt:ro", "--target", stage, "--tag", name, stand_ins.RECIPES)
 
     def build(self, source: Path, image: str) -> None:
         """Build the unchanged Dockerfile of the checkout `source`."""

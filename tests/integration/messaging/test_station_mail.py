@@ -118,7 +118,7 @@ class Traffic:
             to, body = rng.choice(self._cluster.stations).id, base64.b64encode(rng.randbytes(40)).decode()
             try:
                 answer = ask(station.directory, {"command": "message", "to": to, "body": body, "wait": 5})
-            except (ControlError, ValueError):  # the station was killed, and may have accepted the mail
+            except ControlError, ValueError:  # the station was killed, and may have accepted the mail
                 continue
             if answer["ok"]:
                 self.accepted.add((station.slot, answer["number"]))

@@ -167,12 +167,12 @@ def test_cbor2_stays_below_6_only_where_it_has_no_wheel(metadata, system):
 def test_base_install_resolves_for_android_from_wheels_alone(metadata, tmp_path):
     # pip evaluates markers for the interpreter that runs it, whatever --platform says.
     android = base_requirements(metadata, sys_platform="android", platform_system="Android")
-    target = ["--platform", "android_24_arm64_v8a", "--python-version", "3.13", "--only-binary", ":all:"]
+    target = ["--platform", "android_24_arm64_v8a", "--python-version", "3.14", "--only-binary", ":all:"]
     wanted = [f"{each.name}{each.specifier}" for each in android]
     check(sys.executable, "-m", "pip", "download", "--quiet", *target, *wanted, cwd=tmp_path)
     cbor2, certifi, pyzmq, websockets = sorted(file.name for file in tmp_path.iterdir())
     assert re.fullmatch(r"cbor2-5\..*-py3-none-any\.whl", cbor2)
-    assert re.fullmatch(r"pyzmq-.*-cp313-android_24_arm64_v8a\.whl", pyzmq)
+    assert re.fullmatch(r"pyzmq-.*-cp314-android_24_arm64_v8a\.whl", pyzmq)
     assert certifi.startswith("certifi-") and websockets.startswith("websockets-")
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import zmq
@@ -42,7 +42,6 @@ from roamcast.transport.sockets.context import new_context
 from roamcast.transport.wire.host import decode_down, encode_up
 from tests.support import waiting
 
-F = TypeVar("F")
 PATIENCE_S = waiting.TIMEOUT_S
 PING_S = 3_600
 """The ping interval that a `RawHost` announces. It never pings, and must not be dropped as silent during a test."""
@@ -88,7 +87,7 @@ class RawHost:
         last = self._enrolled_at if last is None else last
         self.send(Hello(version, name or self.name, 77, False, e, last, last_epoch, c, 1, PING_S, token))
 
-    def receive(self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
+    def receive[F](self, kind: type[F], timeout_s: float = PATIENCE_S) -> F:
         """Return the next frame of this kind, skipping others."""
         end = time.monotonic() + timeout_s
         received: list[DownFrame] = []
@@ -203,7 +202,7 @@ class Running:
         """Return the status of the link to `peer`."""
         return next(link for link in self.status()["links"] if link["id"] == peer)
 
-    def call(self, function: Callable[[Engine], F]) -> F:
+    def call[F](self, function: Callable[[Engine], F]) -> F:
         """Run `function` with the engine in the station's thread, and return its result."""
         engine, result = self.station._engine, Future()
 

@@ -96,7 +96,7 @@ class Fault:
         def listen(event: Any) -> None:
             try:
                 check(event)
-            except (Violation, LookupError):
+            except Violation, LookupError:
                 if not run.is_faulty:
                     raise
 

@@ -101,7 +101,7 @@ class Scenario:
         else:
             causes = rng.sample(["replace", *rng.sample(ABSENCES, 3)], 4)
         interruptions = rng.sample(("none", *INTERRUPTIONS), len(causes))
-        *episodes, last = map(Episode, causes, interruptions)
+        *episodes, last = map(Episode, causes, interruptions, strict=False)
         last = replace(last, succeeds_a_peer=last.cause in ABSENCES and rng.random() < 0.6)
         return cls(seed, 1 if is_lone else 3, (*episodes, last), forgets=seed % 5 == 0, faults=_draw_faults(seed))
 

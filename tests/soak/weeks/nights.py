@@ -179,7 +179,7 @@ def _delivery(row: dict[str, Any]) -> tuple[str, str]:
 
 def _match(rows: list[dict[str, Any]], received: list[Received]) -> bool:
     """Return whether each row describes a delivery of its own."""
-    return any(all(map(_describes, rows, chosen)) for chosen in permutations(received, len(rows)))
+    return any(all(map(_describes, rows, chosen, strict=False)) for chosen in permutations(received, len(rows)))
 
 
 def _describes(row: dict[str, Any], received: Received) -> bool:

@@ -11,8 +11,6 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
-INLINED = ("<listcomp>", "<dictcomp>", "<setcomp>")
-"""These are calls only up to Python 3.11."""
 SYNCS = ("fsync", "fdatasync")
 WRITES = ("INSERT", "UPDATE", "DELETE", "REPLACE")
 
@@ -70,7 +68,7 @@ class Meter:
         if event == "c_call":
             self._counts["calls"] += _is_product(frame)
             self._counts["syncs"] += function.__name__ in SYNCS and frame.f_code.co_name != "sync_file"
-        elif event == "call" and frame.f_code.co_name not in INLINED:
+        elif event == "call":
             self._counts["calls"] += _is_product(frame) or _is_product(frame.f_back)
             self._counts["syncs"] += frame.f_code.co_name == "sync_file"  # which uses no fsync on Apple systems
 

@@ -25,7 +25,7 @@ def test_every_depot_is_reached_from_every_other_along_roads(seed: int) -> None:
     for a, b in itertools.permutations(town.depots, 2):
         way = [town.crossings[a], *town.way(a, b)]
         assert way[-1] == town.crossings[b]
-        assert max(map(math.dist, way, way[1:])) < WIDTH / 4
+        assert max(map(math.dist, way, way[1:], strict=False)) < WIDTH / 4
     assert all(0 < x < WIDTH and 0 < y < HEIGHT for road in town.roads.values() for x, y in road)
 
 

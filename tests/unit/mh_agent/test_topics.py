@@ -290,7 +290,7 @@ def test_help_describes_the_output(capsys):
 
 
 def test_an_invalid_topic_name_exits_3(credential, capsys):
-    assert main(["send", str(credential), "--topic", "x" * 97, "hello"]) == 3
+    assert main(["send", str(credential), "--topic", "x" * 97, "--timeout", "0.1", "hello"]) == 3
     assert "1 to 96 bytes" in capsys.readouterr().err
     with Agent(credential) as agent:
         assert agent.status["outbox"] == 0

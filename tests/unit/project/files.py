@@ -13,7 +13,7 @@ def list_files(root: Path) -> list[str]:
     command = ["git", "--git-dir=.git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     try:
         names = subprocess.run(command, cwd=root, capture_output=True, check=True).stdout.decode().split("\0")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         names = [path.relative_to(root).as_posix() for path in _unignored(root, [".git"])]
     return sorted(name for name in names if (root / name).is_file())
 

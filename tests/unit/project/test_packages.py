@@ -103,8 +103,8 @@ def test_dev_renews_the_environment_when_its_inputs_change(root, tmp_path, monke
 
 
 def test_dev_refuses_an_old_python_with_a_clear_text(monkeypatch):
-    monkeypatch.setattr(dev.sys, "version_info", (3, 10, 4))
-    with pytest.raises(dev.SetUpError, match=r"Python 3\.11 or newer is needed, this is 3\.10"):
+    monkeypatch.setattr(dev.sys, "version_info", (3, 14, 4))
+    with pytest.raises(dev.SetUpError, match=r"Python 3\.15 or newer is needed, this is 3\.14"):
         dev.check_python()
 
 

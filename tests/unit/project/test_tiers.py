@@ -165,10 +165,10 @@ def test_the_parts_of_the_release_check_run_every_test_file_once(project_files, 
 
 
 def test_the_release_check_has_every_environment_of_the_long_tier(monkeypatch):
-    monkeypatch.setattr(dev, "PYTHON_MIN", sys.version_info[:2])
+    monkeypatch.setenv("ROAMCAST_TOOLS", "required")
     plans = [dev.plan_tests(["--release", part]) for part in release.PARTS]
     checked = {name for plan in plans for name in plan.tox_options[1].split(",")}
-    assert checked == {*dev.plan_tests(["--long"]).tox_options[1].split(","), "spark35", "agent-py313", "agent-py315"}
+    assert checked == set(dev.plan_tests(["--long"]).tox_options[1].split(","))
 
 
 def test_the_hosted_workflow_has_a_job_for_each_part():
@@ -201,12 +201,12 @@ def test_the_run_passes_only_if_tests_ran_and_every_stage_passed(options, codes,
         ("--full --install-system-packages", "full", "-e tiers,agent59-sample,lowest"),
         ("--long -r", "long", "-e tiers,agent59,lowest -r"),
         ("--long tests/unit/ -- -x", "long", "-e tiers -- tests/unit/ -x"),
-        ("--release audit -r", "audit", "-e tiers,spark35 -r"),
+        ("--release agents -r", "agents", "-e tiers,agent59 -r"),
         ("-e tests -- tests/fuzz", "quick", "-e tests -- tests/fuzz"),
     ],
 )
 def test_the_options_of_dev(typed, tier, for_tox, monkeypatch):
-    monkeypatch.setattr(dev, "PYTHON_MIN", sys.version_info[:2])
+    monkeypatch.setenv("ROAMCAST_TOOLS", "required")
     plan = dev.plan_tests(typed.split())
     assert (plan.tier, plan.tox_options) == (tier, for_tox.split())
 

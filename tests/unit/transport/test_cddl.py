@@ -7,21 +7,39 @@ against its own rule. The limits that this loosens are checked by test_wire_cont
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
+import subprocess
 import sys
 from functools import cache
+from importlib import import_module
 from importlib.resources import files
+from types import ModuleType
 
 import pytest
 from cbor2 import dumps, loads
 
+from tests.support.release import ROOT
+from tests.support.tools import lacking
 from tests.unit.transport.cddl import read_rules
 from tests.vectors.examples import FOLDER, LINKS
 
-if sys.version_info < (3, 14):
-    import pycddl
-else:
-    pytestmark = pytest.mark.skip(reason="needs pycddl: use Python 3.13 or older, for which it has a wheel")
+
+@pytest.fixture(scope="module")
+def pycddl(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
+    """The library, which has no wheel since Python 3.14. pip builds it once, and keeps the result in its cache."""
+    if not shutil.which("rustup"):
+        lacking("Rust, to build pycddl", "see https://rustup.rs")
+    folder = tmp_path_factory.mktemp("pycddl")
+    # The source asks for an old Rust, and its PyO3 accepts a newer Python only through the stable ABI.
+    toolchain = subprocess.check_output(["rustup", "default"], text=True).split()[0]
+    variables = os.environ | {"RUSTUP_TOOLCHAIN": toolchain, "PYO3_USE_ABI3_FORWARD_COMPATIBILITY": "1"}
+    options = ["--quiet", "--target", folder, "--constraint", ROOT / "constraints.txt"]
+    subprocess.run([sys.executable, "-m", "pip", "install", *options, "pycddl"], env=variables, check=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(folder)
+        return import_module("pycddl")
 
 
 def simplified_rules(text: str) -> dict[str, str]:
@@ -60,7 +78,7 @@ VECTORS = {path.stem: bytes.fromhex(path.read_text()) for path in sorted(FOLDER.
 
 
 @cache
-def schema_of(kind: int, omitted: int) -> pycddl.Schema:
+def schema_of(kind: int, omitted: int) -> str:
     """Return a schema with the rule of this frame kind as its root, and the rules that it refers to.
 
     The rule's last `omitted` optional elements are removed, and the others become required.
@@ -70,13 +88,14 @@ def schema_of(kind: int, omitted: int) -> pycddl.Schema:
     rules = RULES | {names[0]: ", ".join([required, *optional[: len(optional) - omitted]]) + "]"}
     for name in names:
         names += [word for word in dict.fromkeys(re.findall(r"[\w-]+", rules[name])) if word in RULES.keys() - names]
-    return pycddl.Schema("".join(f"{name} = {rules[name]}\n" for name in names))
+    return "".join(f"{name} = {rules[name]}\n" for name in names)
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("data", VECTORS.values(), ids=VECTORS)
-def test_a_golden_vector_matches_its_rule_and_a_corrupted_one_does_not(data: bytes) -> None:
+def test_a_golden_vector_matches_its_rule_and_a_corrupted_one_does_not(pycddl: ModuleType, data: bytes) -> None:
     frame = loads(data)
-    schema = schema_of(frame[0], 1 + FIELD_COUNTS[frame[0]] - len(frame))
+    schema = pycddl.Schema(schema_of(frame[0], 1 + FIELD_COUNTS[frame[0]] - len(frame)))
     schema.validate_cbor(data)
     wrong_types = [[*frame[:index], 1.5, *frame[index + 1 :]] for index in range(len(frame))]
     for corrupted in (frame[:-1], [200, *frame[1:]], *wrong_types):

@@ -125,7 +125,7 @@ def test_a_key_is_what_pyzmq_can_decode(at: int) -> None:
     for text in (largest[:at] + chr(code) + largest[at + 1 :] for code in range(300)):
         try:
             z85.decode(text)
-        except (KeyError, ValueError, struct.error):
+        except KeyError, ValueError, struct.error:
             assert not curve.is_key(text)
         else:
             assert curve.is_key(text)

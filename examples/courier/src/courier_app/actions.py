@@ -33,7 +33,7 @@ class Actions:
             key = self._store.add_unsent(values)
             try:
                 await self._send(key, *values)
-            except (Error, UnicodeError):  # nothing was queued, and the user may try again
+            except Error, UnicodeError:  # nothing was queued, and the user may try again
                 self._store.remove_unsent(key)
                 raise
             self._store.remove_unsent(key)

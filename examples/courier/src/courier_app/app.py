@@ -106,7 +106,7 @@ class Device:
     async def _locate(self) -> Position | None:
         try:
             fix = await self._geolocator.get_current_position()
-        except (RuntimeError, TimeoutError):  # location is switched off, or there is no signal
+        except RuntimeError, TimeoutError:  # location is switched off, or there is no signal
             return None
         return None if fix.latitude is None or fix.longitude is None else Position(fix.latitude, fix.longitude)
 

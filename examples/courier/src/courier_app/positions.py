@@ -30,7 +30,7 @@ class Position:
         try:
             latitude, longitude, simulated = json.loads(body[:100])
             is_on_earth = abs(latitude) <= 90 and abs(longitude) <= 180
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return None
         return cls(latitude, longitude, bool(simulated)) if is_on_earth else None
 

@@ -42,4 +42,5 @@ COLUMNS: Final = ", ".join(_NAMES).replace("headers", "headers::text")
 def row_of(values: Sequence[Any]) -> InboxRow:
     """Return the row for the values of `COLUMNS`."""
     found = dict(zip(_NAMES, values, strict=True))
-    return InboxRow(**found | {"headers": json.loads(found["headers"]), "body": bytes(found["body"])})
+    found.update(headers=json.loads(found["headers"]), body=bytes(found["body"]))
+    return InboxRow(**found)

@@ -39,7 +39,9 @@ def test_the_floor_is_its_own_progress_and_what_both_bindings_allow_of_the_old_o
     kinds = [(Kind.JOIN, NEW), (Kind.JOIN, NEW), (Kind.PROGRESS, OLD), (Kind.PROGRESS, NEW)]
     entries = [(*kind, vector) for kind, vector in zip(kinds, vectors, strict=True)]
     causal = [order for order in permutations(entries) if order.index(entries[0]) < order.index(entries[3])]
-    assert {state_after(order).floor for order in causal} == {tuple(map(max, own, map(min, old, first, second)))}
+    assert {state_after(order).floor for order in causal} == {
+        tuple(map(max, own, map(min, old, first, second, strict=False), strict=False))
+    }
 
 
 OLD_PROGRESS, JOIN = (Kind.PROGRESS, OLD, (0, 5, 0)), (Kind.JOIN, NEW, (0, 7, 1))

@@ -47,7 +47,7 @@ def test_young_garbage_goes_at_each_step_and_old_garbage_once_the_heap_has_grown
         blocks = 1_500
         pacer.step()
         assert young() is None
-        assert old() is not None or sys.version_info >= (3, 14)  # an incremental collector also visits old objects
+        assert old() is not None
         blocks = 1_501
         pacer.step()
         assert old() is None
