@@ -134,7 +134,7 @@ def test_dev_reports_progress_while_a_step_runs_and_the_output_if_it_fails(monke
 def test_dev_names_a_missing_maven(monkeypatch, tmp_path, capsys):
     monkeypatch.setenv("PATH", str(tmp_path))
     assert dev.main(["kotlin"]) == 3
-    assert "apt install maven" in capsys.readouterr().err
+    assert "Maven 3.10 and a JDK 25 are needed. See https:" in capsys.readouterr().err
 
 
 def test_dev_help_and_unknown_command(capsys):
