@@ -13,6 +13,7 @@ import signal
 import sys
 import tempfile
 import threading
+import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -58,6 +59,8 @@ def start(master: str | None, conf: Mapping[str, str], scratch: str, events: int
     if (active := SparkSession.getActiveSession()) is not None:
         yield active
         return
+    # pandas 2 has no wheel for Python 3.15, and the audit exchanges only Arrow data with Spark.
+    warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning)
     remote = master if master and master.startswith(CONNECT) else None if master else os.environ.get("SPARK_REMOTE")
     with closing(Staging(scratch)) as folder:
         if remote:
