@@ -66,3 +66,10 @@ class TlsListener(socket.socket):
         accepted, address = super().accept()
         self._clients.enter(Handshake(self._clients, accepted), accepted.fileno())
         return accepted, address
+
+    def close(self) -> None:
+        """Stop listening, and end the unfinished handshakes, for which a server that stops would wait."""
+        super().close()
+        for connection in list(self._clients.waiting):
+            if isinstance(connection, Handshake):
+                connection.drop("displaced")

@@ -273,7 +273,7 @@ def test_a_failure_on_too_new_a_java_names_the_one_to_install(
 
 
 def test_spark_3_is_refused_with_the_remedy(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(type(spark.session), "version", "3.5.2")
+    monkeypatch.setattr(spark.session, "version", "3.5.2")
     with pytest.raises(EngineError, match=r"Spark 3\.5\.2 is too old; use Spark 4"):
         SparkEngine(spark.session)
 

@@ -309,8 +309,9 @@ def test_the_default_limits_fit_the_memory_of_the_manifests(make_rig, tmp_path, 
     rig.ready(ssl=trust)
     waiting = (rig.relay.resident_kib() - empty) / count - used
     print(f"KiB: {empty=:.0f}; per connection: {idle=:.0f}, {used=:.0f}, {waiting=:.0f}")
-    assert "MemoryMax=1G" in UNIT.read_text()
-    assert empty + rig.relay.metrics()["connections_max"] * used + server.WAITING_MAX * waiting < 0.85 * (1 << 20)
+    assert "MemoryMax=1280M" in UNIT.read_text()
+    limit = 1280 << 10 if tls else 1 << 20  # the containers have 1 GiB, and no certificate
+    assert empty + rig.relay.metrics()["connections_max"] * used + server.WAITING_MAX * waiting < 0.85 * limit
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports resident memory")
