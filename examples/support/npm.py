@@ -41,7 +41,7 @@ def _is_current(output: Path, sources: Iterable[Path]) -> bool:
 
 def _npm(package: Path, *words: str) -> None:
     if (npm := shutil.which("npm")) is None:
-        raise CommandFailed("npm is missing; install Node.js 20.19 or newer")
+        raise CommandFailed("npm is missing; install Node.js 26 or newer")
     done = subprocess.run([npm, *words], cwd=package, capture_output=True, text=True)
     if done.returncode:
         raise CommandFailed(f"npm {' '.join(words)} failed in {package}:\n{done.stdout}{done.stderr}")

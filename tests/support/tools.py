@@ -14,7 +14,7 @@ import pytest
 from examples.support.debian_packages import environment_for, find_server, package_of
 
 NODE_PROGRAMS = ("node", "npm")
-NODE_VERSION_MIN = 20
+NODE_VERSION_MIN = 26
 PACKAGES = {"aapt2": "aapt", "ip": "iproute2", "mkfs.ext4": "e2fsprogs", "ps": "procps", "unshare": "util-linux"}
 """Debian packages that `package_of` does not know."""
 MOUNT_NAMESPACE = ("a mount namespace", "use Linux with `unshare` and `mount`, and permit user namespaces")

@@ -36,7 +36,7 @@ function warnings(t: TestContext): string[] {
 
 /** Let time pass, while the station answers every PING. */
 async function idle(time: Time, socket: ScriptedSocket, seconds: number, end: number): Promise<void> {
-  for (let left = seconds; left > 0; ) {
+  for (let left = seconds; left > 0;) {
     const before = socket.frames.length;
     left -= await time.pass(left, () => socket.frames.length > before);
     if (socket.frames.slice(before).some(([kind]) => kind === PING)) await socket.say(pong(end));

@@ -9,9 +9,8 @@ let perform;
 if (store === "file") {
   perform = device(await import(`${folder}/dist/node.js`), { state: `${directory}/state` }, { directory }, console.log);
 } else {
-  // React Native's entry point, with a WebSocket and modules in the shape of expo-sqlite and expo-secure-store.
+  // React Native's entry point, with modules in the shape of expo-sqlite and expo-secure-store.
   const require = createRequire(`${folder}/package.json`);
-  globalThis.WebSocket = require("ws").WebSocket;
   const openDatabase = (name) => {
     const file = new (require("node-sqlite3-wasm").Database)(`${directory}/${name}`);
     return { getAllAsync: async (sql, values) => file.all(sql, values), close: () => file.close() };

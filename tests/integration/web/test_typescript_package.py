@@ -96,7 +96,8 @@ def test_unit_and_fuzz_tests():
 
 
 def test_the_bundle_stays_small():
-    assert len(gzip.compress((built() / "dist/roamcast.min.js").read_bytes())) <= BUNDLE_BYTES_MAX
+    bundle = (built() / "dist/roamcast.min.js").read_bytes()
+    assert len(gzip.compress(bundle, compresslevel=9)) <= BUNDLE_BYTES_MAX
 
 
 def test_the_lock_file_names_no_registry():
@@ -110,9 +111,7 @@ def test_the_package_works_in_node_and_lets_the_process_end(application, group):
 
 def test_require_loads_no_es_module_and_the_entry_points_share_their_classes(application):
     """Jest cannot require an ES module, even where Node can."""
-    flag = "--no-experimental-require-module"
-    flags = [flag] if flag in run("node", "--help", cwd=application) else []
-    assert run("node", *flags, "--input-type=commonjs", "-e", REQUIRING, cwd=application) == "[]\n"
+    assert run("node", "--no-require-module", "--input-type=commonjs", "-e", REQUIRING, cwd=application) == "[]\n"
 
 
 def test_the_package_has_its_licences_and_does_not_install_react(application):

@@ -76,7 +76,7 @@ export class Sender {
 
   private async run(): Promise<boolean> {
     const { environment, timers } = this.setup;
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       await until(this.changes, () => this.activity !== "frozen" || undefined, this.stopping.signal);
       throwIfAborted(this.stopping.signal);
       const attempt = new AbortController();

@@ -151,7 +151,7 @@ export class Supervisor {
     try {
       // Another call can ask for more erasure while a sign-out is being written.
       const scopeOf = (intent: SignOutIntent | null) => [intent?.erase, !!intent?.discard];
-      for (let written: SignOutIntent | null = null; !isSame(scopeOf(written), scopeOf(this.intent)); ) {
+      for (let written: SignOutIntent | null = null; !isSame(scopeOf(written), scopeOf(this.intent));) {
         const intent = this.intent as SignOutIntent;
         this.account = await this.withStore((store) => this.signOut(store, intent, Date.now()));
         written = intent;

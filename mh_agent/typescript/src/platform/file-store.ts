@@ -100,7 +100,7 @@ export class FileStore implements Store {
 }
 
 async function writeAt(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length; )
+  for (let at = 0; at < bytes.length;)
     at += (await file.write(bytes, at, bytes.length - at, position + at)).bytesWritten;
 }
 
@@ -144,7 +144,7 @@ function recordsIn(bytes: Uint8Array): Records {
     );
   }
   const records: Records = new Map();
-  for (let at = MAGIC.length; ; ) {
+  for (let at = MAGIC.length; ;) {
     const { end, payload } = blockAt(bytes, at);
     if (!payload) {
       let isLast = at > MAGIC.length;

@@ -77,7 +77,7 @@ function checkGreeting(greeting: Uint8Array): void {
 /** Return the value of the property Socket-Type, or "" if there is none. Throws DecodeError. */
 export function socketTypeIn(metadata: Uint8Array): string {
   let socketType = "";
-  for (let at = 0; at < metadata.length; ) {
+  for (let at = 0; at < metadata.length;) {
     const nameEnd = at + 1 + (metadata[at] ?? 0);
     const name = decodeText(metadata.subarray(at + 1, nameEnd));
     at = nameEnd + 4 + readBigEndian(metadata.subarray(nameEnd, nameEnd + 4));
