@@ -7,6 +7,7 @@ import { resolve } from "node:path";
 import { buildSync } from "esbuild";
 
 const tools = resolve("build/hermes");
+// Hermes 0.12 is the last one with a command-line package. It has no classes, which the latest preset leaves in place.
 const packages = ["hermes-engine-cli@0.12", "@babel/core@7", "@react-native/babel-preset@0.76"];
 
 /** Return what the module prints. */
