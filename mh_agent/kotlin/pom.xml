@@ -17,8 +17,11 @@
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- An app's compiler reads libraries of at most the next minor version, so a newer Kotlin would exclude apps. -->
-    <kotlin.version>2.2.21</kotlin.version>
+    <kotlin.version>2.5.0</kotlin.version>
+    <!-- The JAR and its standard library are for Kotlin 2.2, which Android's Gradle plugin compiles apps with. -->
+    <kotlin.stdlib.version>2.2.21</kotlin.stdlib.version>
+    <kotlin.compiler.languageVersion>2.2</kotlin.compiler.languageVersion>
+    <kotlin.compiler.apiVersion>2.2</kotlin.compiler.apiVersion>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
     <!-- pytest runs the tests with these tags, and starts their stations. -->
     <excludedGroups>station,long</excludedGroups>
@@ -29,7 +32,14 @@
       <dependency>
         <groupId>org.jetbrains.kotlin</groupId>
         <artifactId>kotlin-bom</artifactId>
-        <version>${kotlin.version}</version>
+        <version>${kotlin.stdlib.version}</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+      <dependency>
+        <groupId>org.junit</groupId>
+        <artifactId>junit-bom</artifactId>
+        <version>6.1.3</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
@@ -40,8 +50,9 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>${kotlin.version}</version>
+      <version>${kotlin.stdlib.version}</version>
     </dependency>
+    <!-- Gradle would impose 1.11 on apps, and code from the guide of 0.6.0 does not compile with it. An app may upgrade. -->
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-coroutines-core-jvm</artifactId>
@@ -51,7 +62,7 @@
     <dependency>
       <groupId>com.squareup.okhttp3</groupId>
       <artifactId>okhttp</artifactId>
-      <version>4.12.0</version>
+      <version>4.12.1</version>
     </dependency>
     <!-- The JAR contains its own copy of this library; see maven-shade-plugin. -->
     <dependency>
@@ -60,6 +71,7 @@
       <version>1.87</version>
     </dependency>
     <!-- The agent uses only Jackson's streaming parser and generator, which need no reflection. -->
+    <!-- Jackson 3 needs Java 17, whose library Android 8 lacks. -->
     <dependency>
       <groupId>com.fasterxml.jackson.dataformat</groupId>
       <artifactId>jackson-dataformat-cbor</artifactId>
@@ -85,7 +97,7 @@
     <dependency>
       <groupId>org.json</groupId>
       <artifactId>json</artifactId>
-      <version>20260814</version>
+      <version>20261213</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -108,13 +120,37 @@
     </resources>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>[25,)</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>[3.10,)</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <groupId>org.jetbrains.kotlin</groupId>
         <artifactId>kotlin-maven-plugin</artifactId>
         <version>${kotlin.version}</version>
         <configuration>
-          <jvmTarget>1.8</jvmTarget>
           <args>
             <arg>-Werror</arg>
+            <!-- The compiler has deprecated language version 2.2. -->
+            <arg>-Xsuppress-version-warnings</arg>
+            <!-- This reader of JARs calls sun.misc.Unsafe, which the JDK warns about. -->
+            <arg>-Xuse-fast-jar-file-system=false</arg>
           </args>
         </configuration>
         <executions>
@@ -124,6 +160,8 @@
               <goal>compile</goal>
             </goals>
             <configuration>
+              <!-- Android 8 has the library of Java 8. -->
+              <jvmTarget>1.8</jvmTarget>
               <args combine.children="append">
                 <arg>-Xexplicit-api=strict</arg>
                 <arg>-Xjdk-release=1.8</arg>
@@ -135,6 +173,9 @@
             <goals>
               <goal>test-compile</goal>
             </goals>
+            <configuration>
+              <jvmTarget>25</jvmTarget>
+            </configuration>
           </execution>
         </executions>
       </plugin>
@@ -155,7 +196,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.6.1</version>
+        <version>3.7.0</version>
       </plugin>
       <!--
         Bouncy Castle has several artifacts with the same classes, and an Android app cannot contain two of them. The
@@ -207,7 +248,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-source-plugin</artifactId>
-        <version>3.4.0</version>
+        <version>3.5.0</version>
         <executions>
           <execution>
             <phase>verify</phase>

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.support import jvm
 
-SNIFFER = "org.codehaus.mojo:animal-sniffer:1.28"
+SNIFFER = "org.codehaus.mojo:animal-sniffer:1.29.1"
 SIGNATURE = "com.toasttab.android:gummy-bears-api-26:0.15.0:signature"
 """Level 26, and the newer methods that Android's build tools replace in every app."""
 

@@ -10,15 +10,15 @@ import os
 import re
 import shutil
 import zipfile
-from functools import cache
 from pathlib import Path
 
 from tests.support import jvm
 from tests.support.kotlin import need_tools
 from tests.support.tools import lacking
 
-ANDROID_ALL = "org.robolectric:android-all:16-robolectric-13921718"
-ASM = "org.ow2.asm:asm-tree:9.8"
+ANDROID_ALL = "org.robolectric:android-all:16-robolectric-13921718-2"
+"""The classes of Android 16, which is the example's `compileSdk`."""
+ASM = "org.ow2.asm:asm-tree:9.11.1"
 STUBS = Path(__file__).with_name("AndroidStubs.java")
 API_LEVEL = 36
 BUILD_TOOLS = "36.0.0"
@@ -42,8 +42,6 @@ UNUSED_TOOLS = (
     "renderscript/clang-include/.keep",
 )
 """The plugin checks that these build tools exist, but runs none of them."""
-JDK_VERSION_MIN = 21
-"""Robolectric needs this for API level 36."""
 INSTALL_AGENT = ["python3", "dev.py", "kotlin"]
 WRAPPER = jvm.ROOT / "examples/android/gradle/wrapper/gradle-wrapper.properties"
 VERSION = re.findall(r"gradle-([\d.]+)-bin", WRAPPER.read_text())[0]
@@ -61,7 +59,7 @@ def run(project: Path, *arguments: str) -> str:
         "-Pkotlin.compiler.execution.strategy=in-process",
         "-Pandroid.builder.sdkDownload=false",
     ]
-    homes = {"JAVA_HOME": _jdk(), "ANDROID_HOME": _sdk(), "ANDROID_USER_HOME": project / ".android"}
+    homes = {"JAVA_HOME": jvm.java_home(), "ANDROID_HOME": _sdk(), "ANDROID_USER_HOME": project / ".android"}
     homes["ANDROID_SDK_ROOT"] = homes["ANDROID_HOME"]
     return jvm.run([_gradle(), *options, *arguments], project, **{name: str(path) for name, path in homes.items()})
 
@@ -87,15 +85,6 @@ def _gradle() -> Path | str:
     if shutil.which("micromamba"):
         return jvm.made_from("gradle", [package], install) / "env/bin/gradle"
     return shutil.which("gradle") or lacking(f"Gradle {VERSION}", "install it, or micromamba, which then fetches it")
-
-
-@cache
-def _jdk() -> Path:
-    for home in (Path(os.environ.get("JAVA_HOME") or jvm.java_home()), *sorted(Path("/usr/lib/jvm").glob("*"))):
-        release = (home / "release").read_text() if (home / "release").exists() else ""
-        if any(int(major) >= JDK_VERSION_MIN for major in re.findall(r'JAVA_VERSION="(\d+)', release)):
-            return home
-    lacking(f"a JDK of version {JDK_VERSION_MIN} or newer", "install one, and set JAVA_HOME")
 
 
 def _repository() -> Path:

@@ -23,7 +23,7 @@ SHORT_LIVED = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:ReservedCodeC
 """Options for a JVM that ends before its optimising compiler would pay off."""
 TIMEOUT_S = 1500
 BUILD_CLASS_PATH = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath"
-R8 = "com.android.tools:r8:9.4.34"
+R8 = "com.android.tools:r8:9.6.3"
 POM = """<project>
 <modelVersion>4.0.0</modelVersion><groupId>roamcast</groupId><artifactId>tools</artifactId><version>0</version>
 <repositories>
@@ -70,7 +70,7 @@ def run(command: Sequence[object], cwd: Path = ROOT, **variables: str) -> str:
     """Return a program's output, or raise CommandFailed with its end."""
     argv = list(map(str, command))
     if shutil.which(argv[0]) is None:
-        raise CommandFailed(f"{argv[0]} is missing; install Maven and a JDK of version 17 or newer")
+        raise CommandFailed(f"{argv[0]} is missing; install Maven 3.10 and JDK 25, or newer ones")
     done = subprocess.run(
         argv,
         cwd=cwd,
@@ -88,12 +88,9 @@ def run(command: Sequence[object], cwd: Path = ROOT, **variables: str) -> str:
 
 
 def maven(*arguments: object, cwd: Path = PROJECT, **variables: str) -> str:
-    """Run Maven; see `run`. Calls take turns, because Maven 3.8 does not lock its local repository."""
+    """Run Maven; see `run`."""
     options = " ".join([*SHORT_LIVED, os.environ.get("MAVEN_OPTS", "")])
-    OUTPUT.mkdir(parents=True, exist_ok=True)
-    with (OUTPUT / "maven.lock").open("a") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        return run(["mvn", "--batch-mode", "--no-transfer-progress", *arguments], cwd, MAVEN_OPTS=options, **variables)
+    return run(["mvn", "--batch-mode", "--no-transfer-progress", *arguments], cwd, MAVEN_OPTS=options, **variables)
 
 
 def made_from(name: str, inputs: Iterable[Path | str], make: Callable[[Path], object]) -> Path:
@@ -133,7 +130,7 @@ def resolve(*artifacts: str) -> list[Path]:
         maven(BUILD_CLASS_PATH, "-Dmdep.outputFile=class-path", cwd=folder)
 
     pom = POM.format(repositories=GOOGLE if R8 in artifacts else "", dependencies="".join(map(dependency, artifacts)))
-    return _read_class_path(made_from(artifacts[0].split(":")[1], [pom], make) / "class-path")
+    return _read_class_path(made_from("-".join(artifacts[0].split(":")[1:3]), [pom], make) / "class-path")
 
 
 @cache
@@ -156,16 +153,27 @@ def build() -> Build:
     return Build(folder / "roamcast-agent.jar", runtime, folder / "test-classes", only_test, shaded)
 
 
-def compile_kotlin(name: str, sources: Sequence[Path], class_path: Sequence[Path]) -> Path:
-    """Compile files and folders with the agent's compiler and warnings as errors. Return the folder of classes."""
+def pom_property(name: str) -> str:
+    """Return a property of the agent's POM."""
+    [element] = ElementTree.parse(PROJECT / "pom.xml").findall(f"{{*}}properties/{{*}}{name}")
+    return element.text or ""
+
+
+def compile_kotlin(name: str, sources: Sequence[Path], class_path: Sequence[Path], for_android: bool = False) -> Path:
+    """Compile files and folders with warnings as errors, and return the folder of classes.
+
+    The compiler is the agent's, or with `for_android` that of the Kotlin in Android's Gradle plugin.
+    """
+    version = pom_property("kotlin.stdlib.version" if for_android else "kotlin.version")
+    language = pom_property("kotlin.compiler.languageVersion")
 
     def make(folder: Path) -> None:
-        version = ElementTree.parse(PROJECT / "pom.xml").findtext("{*}properties/{*}kotlin.version")
         compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler:{version}")
         options = ["-Werror", "-no-stdlib", "-no-reflect", "-cp", joined(class_path), "-d", folder]
+        options += ["-language-version", language, "-api-version", language, "-Xsuppress-version-warnings"]
         run(java(compiler, "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler", *options, *sources))
 
-    return made_from(name, [*sources, *class_path], make)
+    return made_from(name, [version, language, *sources, *class_path], make)
 
 
 def java_home() -> Path:

@@ -16,22 +16,29 @@ from pathlib import Path
 from tests.support import jvm
 from tests.support.tools import lacking
 
-JDK_VERSION_MIN = 17
+JDK_VERSION_MIN = 25
+MAVEN_VERSION_MIN = (3, 10)
 KTLINT = "com.pinterest.ktlint:ktlint-cli:1.8.0:jar:all"
-JUNIT_CONSOLE = "org.junit.platform:junit-platform-console:1.10.1"
+JUNIT_CONSOLE = "org.junit.platform:junit-platform-console:6.1.3"
 
 
 @cache
 def has_tools() -> bool:
     if not all(map(shutil.which, ("java", "javac", "mvn"))):
         return False
-    found = re.search(r"javac (\d+)", subprocess.run(["javac", "-version"], capture_output=True, text=True).stdout)
-    return found is not None and int(found[1]) >= JDK_VERSION_MIN
+    return _version("javac") >= (JDK_VERSION_MIN,) and _version("mvn") >= MAVEN_VERSION_MIN
+
+
+def _version(program: str) -> tuple[int, ...]:
+    output = subprocess.run([program, "--version"], capture_output=True, text=True).stdout
+    found = re.search(r"(?:javac|Apache Maven) (\d+(?:\.\d+)*)", output)
+    return tuple(map(int, found[1].split("."))) if found else ()
 
 
 def need_tools() -> None:
     if not has_tools():
-        lacking(f"Maven and a JDK of version {JDK_VERSION_MIN} or newer", "install the packages maven and default-jdk")
+        tools = f"JDK {JDK_VERSION_MIN} and Maven {'.'.join(map(str, MAVEN_VERSION_MIN))}, or newer ones"
+        lacking(tools, "see https://adoptium.net and https://maven.apache.org/install.html")
 
 
 def built() -> jvm.Build:

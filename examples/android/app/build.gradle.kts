@@ -28,8 +28,9 @@ kotlin {
     compilerOptions.allWarningsAsErrors = true
 }
 
+// The libraries have the agent's versions, for which mh_agent/kotlin/pom.xml gives the reasons.
 dependencies {
     implementation("roamcast:roamcast-agent:0.7.0")
     implementation("org.jetbrains.kotlinx:kotlinx-coroutines-android:1.10.2")
-    implementation("com.squareup.okhttp3:okhttp:4.12.0")
+    implementation("com.squareup.okhttp3:okhttp:4.12.1")
 }

@@ -9,7 +9,7 @@ from tests.compat.surface import Surface
 from tests.support import jvm
 from tests.support.kotlin import built
 
-LIBRARIES = ("org.jetbrains.kotlin:kotlin-metadata-jvm:2.2.21", "org.ow2.asm:asm:9.8")
+LIBRARIES = ("org.jetbrains.kotlin:kotlin-metadata-jvm:2.5.0", "org.ow2.asm:asm:9.11.1")
 
 
 def command(classes: Sequence[Path], program: str, *arguments: object) -> list[str]:

@@ -14,7 +14,7 @@ from tests.support.kotlin import built
 EXAMPLE = jvm.ROOT / "examples/android"
 GUIDE = (jvm.ROOT / "docs/applications/android.md").read_text()
 FIRST_PROGRAM = ("src/main/kotlin/Main.kt", "pom.xml")
-JSON = "org.json:json:20260814"
+JSON = "org.json:json:20261213"
 """Android has this package built in."""
 
 
@@ -41,7 +41,7 @@ def classes() -> Path:
     class_path = [*built().runtime, *jvm.resolve(ANDROID_ALL)]
     guide = jvm.made_from("guide", [dict(blocks())[title] for title in FIRST_PROGRAM], save_first_program)
     sources = [EXAMPLE / "app/src", guide, Path(__file__).with_name("Console.kt")]
-    return jvm.compile_kotlin("android-example", sources, class_path)
+    return jvm.compile_kotlin("android-example", sources, class_path, for_android=True)
 
 
 def command(main: str, *arguments: object) -> list[str]:

@@ -39,7 +39,7 @@ android.testOptions.unitTests {
 
 dependencies {
     testImplementation("junit:junit:4.13.2")
-    testImplementation("org.robolectric:robolectric:4.16.1")
+    testImplementation("org.robolectric:robolectric:4.19")
 }
 """
 

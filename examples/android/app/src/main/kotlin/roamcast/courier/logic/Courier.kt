@@ -170,7 +170,7 @@ class Courier(
         }
     }
 
-    private suspend fun followViewers(agent: Agent) = viewers.collectLatest { count ->
+    private suspend fun followViewers(agent: Agent): Unit = viewers.collectLatest { count ->
         if (count > 0) {
             agent.resume()
         } else {
