@@ -66,7 +66,7 @@ def test_the_run_passes_and_ends_with_what_it_skipped_and_the_remedies(start_dev
     assert process.returncode == 0, output
     assert summary.splitlines()[:3] == [
         "dev: tests skipped for lack of a program or a permission: 3",
-        "      2  needs Node.js 20 or newer with npm: see https://nodejs.org/en/download",
+        "      2  needs Node.js 26 or newer with npm: see https://nodejs.org/en/download",
         "      1  needs promtool: install the package prometheus",
     ]
     assert dev.SYSTEM_PACKAGES_FLAG in summary and "lacks" not in summary
