@@ -4,9 +4,10 @@ import subprocess
 import sys
 
 PROGRAM = """
-import asyncio, itertools, sys, threading
+import asyncio, itertools, os, signal, sys, threading
 from roamcast.mss_station.testing.fault_proxy import FaultInjector
 
+NOT_REACHED = 3
 create = asyncio.new_event_loop
 asyncio.new_event_loop = lambda: may_create.wait() and create()
 
@@ -20,6 +21,13 @@ def interrupt(frame, event, argument):
         may_create.set()
 
 for point in itertools.count():
+    if child := os.fork():  # each point has a process, because an interruption can leave a lock of `threading` held
+        code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        assert code in (0, NOT_REACHED), (point, code)
+        if code == NOT_REACHED:
+            break
+        continue
+    signal.alarm(60)
     steps = itertools.count()
     may_create = threading.Event()  # the loop is not ready before its owner is interrupted or waits for it
     try:
@@ -27,9 +35,8 @@ for point in itertools.count():
         FaultInjector()
         sys.setprofile(None)
     except (KeyboardInterrupt, RuntimeError):  # `threading` raises the latter while it handles the former
-        continue
-    if next(steps) <= point:
-        break
+        sys.exit(0)
+    sys.exit(NOT_REACHED if next(steps) <= point else 0)
 print(point)
 """
 
