@@ -30,6 +30,10 @@ def messages(agent, last):
             found.append(event.body)
 
 
+def holders(station):
+    return [full["hosts"] for full in station.status()["full_queues"]]
+
+
 hosts = ["ada", "bob", "flooder", "gone", "lost"]
 with closing(LocalGroup(hosts=hosts, topics=["news"], settings={"spool-grace": "100ms"})) as group:
     (station,) = group.stations
@@ -51,9 +55,11 @@ with closing(LocalGroup(hosts=hosts, topics=["news"], settings={"spool-grace": "
     assert "disk_low" not in station.output()
 
     assert messages(group.agent("bob"), b"end") == [b"before", *[BODY] * stored]
-    wait_for(lambda: [full["hosts"] for full in station.status()["full_queues"]] == [["gone", "lost"]], "the holders")
+    # Both stopped reading at about the same time, so either may be listed first.
+    wait_for(lambda: holders(station) in ([["gone", "lost"]], [["lost", "gone"]]), "the holders")
+    names = ", ".join(holders(station)[0])
     assert "queue-full: queue=topic news" in station.output()
-    line = next(line for line in station_command("status", station.directory).splitlines() if "gone, lost" in line)
+    line = next(line for line in station_command("status", station.directory).splitlines() if names in line)
     arguments = shlex.split(line.partition("mss-station ")[2])
     assert "expired 2 hosts" in station_command(*(station.directory if each == "DIR" else each for each in arguments))
     wait_for(lambda: flooder.publish("news", "again").wait(60) == "stored", "the topic to be free")
