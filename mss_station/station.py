@@ -631,7 +631,8 @@ class Station:
             return None
         from roamcast.mss_station.net.webhook import WebhookSender  # other commands need no HTTP client
 
-        sender = stack.enter_context(closing(WebhookSender(config.wakeup.url, wakeup_key(self._path), config.info)))
+        sender = WebhookSender(config.wakeup.url, wakeup_key(self._path), config.info, engine.clock_lead)
+        stack.enter_context(closing(sender))
         interval = config.wakeup.interval
         return Wakeups(engine=engine, waiting=waiting, sender=sender, interval=interval, metrics=self._metrics)
 

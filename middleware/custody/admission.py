@@ -108,7 +108,7 @@ class Admission:
         )
         if former not in (station.own, LOST):
             station.notice("info", "handoff-begun", host=station.names[host], epoch=frame.epoch, former=former)
-            is_down = not station.fifo.is_live(former, now)
+            is_down = not station.fifo.is_on_duty(former, now)
             if may_fail_over(frame):
                 # A former station that is up is awaited even if the token would suffice. Suppose that host H sends m at
                 # A, and moves here before A has confirmed it. Admitted at once, H would resend m, which would then have

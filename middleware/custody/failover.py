@@ -1,21 +1,19 @@
-"""Sending hosts away when this station is stopping, is cut off or has a wrong clock (docs/internals/failover.md).
+"""Sending hosts away when this station is stopping or stands aside (docs/internals/failover.md).
 
-With two copies, a station whose entries no peer stores can neither acknowledge nor deliver them, and one that hears no
-peer receives nothing. Its hosts with a resume token, and new devices, are better served elsewhere. The others stay: no
-station could admit them without this one's answer.
-
-With the defaults, a station is isolated after 3 s in which it has heard no peer, or after 6 s in which its peers have
-answered but stored none of its entries. A station that keeps one copy needs no peer, and goes on serving. So does
-a station of a pair (`custody.pair`).
+`custody.duties` decides whether it stands aside. It then sends away the hosts with a resume token, and new devices.
+The others stay: no station could admit them without this one's answer.
 """
 
 from __future__ import annotations
 
 from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.attempt import may_fail_over
+from roamcast.middleware.custody.duties import Duties
+from roamcast.middleware.custody.isolation import Isolation
 from roamcast.middleware.custody.pair import Pair
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.host_frames import Hello, Move, NoSession, UpFrame
+from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 
@@ -28,23 +26,19 @@ STATIONS_TO_KNOW = 3
 class Failover:
     """The availability of one station for hosts. It is idle at a lone station."""
 
-    def __init__(self, station: StationState, sessions: Sessions, admission: Admission) -> None:
+    def __init__(
+        self, station: StationState, sessions: Sessions, admission: Admission, backpressure: Backpressure
+    ) -> None:
         self.station = station
         self._sessions = sessions
         self._admission = admission
         self.pair = Pair(station)
-        self.is_isolated = False
-        """True while the station is cut off from its peers, and sends away the hosts that can fail over."""
+        self.isolation = Isolation(station)
+        self.duties = Duties(station, backpressure, self.isolation)
         self.is_stopping = False
         """True once a planned stop has sent all hosts away."""
         self._check_at = 0
         """The time of the next check; 0 while there are none."""
-        self._started_at = 0
-        """The monotonic time of the start, or of the end of a freeze. The peers' silence counts from here."""
-        self._copied = 0
-        """The highest own entry that had a second copy at the last check."""
-        self._copied_at = 0
-        """The last time at which all entries had a second copy, or more of them than before."""
         self._sent_away: list[Record] = []
         """The records of the sessions that `stop` has ended."""
         self._answer_until = 0
@@ -54,10 +48,6 @@ class Failover:
     def _has_peers(self) -> bool:
         """Whether there is another station to send hosts to."""
         return bool(self.station.fifo.peers)
-
-    def start(self) -> None:
-        """Start the timeouts, in the first tick."""
-        self._started_at = self._copied_at = self.station.now
 
     def stations_changed(self) -> None:
         """Make the hosts with a token attach again if they know too few stations, because only WELCOME lists them."""
@@ -79,18 +69,15 @@ class Failover:
             station.thawed_at = station.now
             self._sessions.live.pause()
             self._check_at = station.now
-            if not self.is_isolated:
-                self.start()
+            self.isolation.restart()
 
     def redirects(self, frame: UpFrame) -> bool:
         """Return whether to answer a host's frame with MOVE."""
-        steps_aside = self.is_isolated or self.station.clock.is_wrong
-        return self.is_stopping or (steps_aside and isinstance(frame, Hello) and may_fail_over(frame))
+        return self.is_stopping or (isinstance(frame, Hello) and self.duties.is_aside and may_fail_over(frame))
 
     def clock_is_wrong(self, has_jumped: bool) -> None:
-        """Send away the hosts that can fail over. `has_jumped` means that the wrong time was in use until now."""
-        if self._has_peers:
-            self._send_away("the clock of this station is wrong")
+        """Act on that verdict before the tick's input. `has_jumped` means that the wrong time was in use until now."""
+        self._review_duties()
         if has_jumped:  # until their next PONG, the remaining agents would expire messages by the wrong time
             for session in list(self.station.channels.values()):
                 self._sessions.end(session.record, NoSession(), "the time of this station has been corrected")
@@ -132,7 +119,7 @@ class Failover:
                 self._admission.cancel(attempt)
                 station.send_to_host(attempt.channel, move)
 
-    # ---- isolation ----
+    # ---- standing aside ----
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` must run, or None."""
@@ -141,37 +128,16 @@ class Failover:
         return self._check_at if self._has_peers else None
 
     def run_timers(self) -> None:
-        """Check whether the station is isolated: periodically, and in every tick while it is."""
+        """Check for isolation: periodically, and at every call while isolated. Then review the station's duties."""
         station = self.station
-        if not self.is_isolated and not self._has_peers:
-            self._check_at = 0
-            self._copied_at = station.now
-            return
-        if not self.is_isolated and station.now < self._check_at:
-            return
-        self._check_at = station.now + station.settings.failover_timeout // CHECKS_PER_TIMEOUT if self._has_peers else 0
-        was_isolated, self.is_isolated = self.is_isolated, self._lacks_peers()
-        if self.is_isolated and not was_isolated:
-            hosts = sum(session.record.tokens for session in station.channels.values())
-            station.notice("warning", "isolated", hosts=hosts)
-            self._send_away("this station is cut off from the other stations")
-        elif was_isolated and not self.is_isolated:
-            station.notice("info", "isolation-ended")
+        if self.isolation.is_isolated or not self._has_peers or station.now >= self._check_at:
+            interval = station.settings.failover_timeout // CHECKS_PER_TIMEOUT
+            self._check_at = station.now + interval if self._has_peers else 0
+            self.isolation.check()
+        self._review_duties()
 
-    def _lacks_peers(self) -> bool:
-        station = self.station
-        fifo = station.fifo
-        now = station.now
-        copied = fifo.copied
-        is_transferring = any(fifo.timing.is_transferring(peer, now) for peer in fifo.peers)
-        if copied > self._copied or copied >= station.table.origins[station.own].stored or is_transferring:
-            self._copied_at = now
-        self._copied = copied
-        if not self._has_peers or not fifo.guarantees_copy:
-            return False
-        # Hearing the peers is not enough. Suppose that their frames arrive here, but this station's entries reach none
-        # of them. No entry then gets its second copy, so the hosts here get no receipts although every peer looks live.
-        heard_at = max(self._started_at, *(fifo.last_heard.get(peer, 0) for peer in fifo.peers))
-        timeout = station.settings.isolation_timeout + max(map(fifo.timing.allowance, fifo.peers))
-        # A new entry queues behind the ones in transit, so a slow link gets twice the time to confirm it.
-        return now - heard_at >= max(timeout, 2 * station.settings.heartbeat) or now - self._copied_at >= 2 * timeout
+    def _review_duties(self) -> None:
+        was_aside = self.duties.is_aside
+        self.duties.review(self.is_stopping)
+        if self.duties.is_aside and not was_aside:
+            self._send_away("this station stands aside")

@@ -357,7 +357,7 @@ class Sessions:
         record.stream.stop_at(session.sent, session.entries)
         record.detach(session.last_received_at, station.now, station.wall)
         station.detached.append(record.host_id.number)
-        station.touched[record] = None
+        station.touched[record] = station.moved[record.host_id.number] = None
         return session.channel
 
     def end(

@@ -15,6 +15,7 @@ from collections import deque
 from itertools import chain, islice
 
 from roamcast.middleware.custody.expiry import Expiry, has_expired
+from roamcast.middleware.custody.isolation import Isolation
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
@@ -86,6 +87,8 @@ by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot
 TIMESTAMP_STEP = MS
 OVERDUE = 86_400 * SECOND
 """A message that arrives expired gets an expiry this far in the past, so that slower clocks agree."""
+OUT_OF_REACH = 1 << 40
+"""Added to `Pong.end` while the end is not known. An agent keeps the lowest that it is told."""
 FOREIGN_WILDCARDS = ("+", "#", ">")
 """The wildcards of MQTT and NATS."""
 UNKNOWN_OR_FORBIDDEN = (
@@ -128,8 +131,10 @@ class Uplink:
         subscriptions: Subscriptions,
         live: Live,
         quotas: Quotas,
+        isolation: Isolation,
     ) -> None:
         self.station = station
+        self._isolation = isolation
         self.live = live
         self.subscriptions = subscriptions
         self.downlink = downlink
@@ -230,8 +235,16 @@ class Uplink:
             proof=proof,
             ping_max=ping_max,
             stable=risen,
-            end=self.downlink.backlog_end(session),
+            end=self.downlink.backlog_end(session) + (0 if self._has_all(session) else OUT_OF_REACH),
         )
+
+    def _has_all(self, session: HostSession) -> bool:
+        """Return whether this station has stored what its peers had when the host began to ask for its backlog."""
+        # Suppose that a peer has a message for this host, and has woken it. If this station has a full disk, or is
+        # still fetching that entry, the host's drain would be complete without the message, and no further push comes.
+        station, fifo = self.station, self.station.fifo
+        session.missing = fifo.missing(station.now, session.missing if fifo.can_store else {})
+        return not (session.missing or self._isolation.hears_nobody or fifo.awaits_reports(station.now))
 
     def _passed(self, record: Record) -> tuple[tuple[int, int], ...]:
         return () if record.spool else vector_pairs(self.station, passed_vector(self.station, record))

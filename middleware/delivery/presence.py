@@ -1,9 +1,11 @@
 """Presence: stations publish, as log entries, whether each host is attached.
 
 A host is online from the confirmation of a session, before any of its messages in that session. The station that has
-published it as online publishes it as offline after `presence-grace` without a session. If that station is removed or
-silent, another one *stands in* for it. Values are compared by attach epoch, with offline after online, so a late entry
-about an old session changes nothing.
+published it as online publishes it as offline after `presence-grace` without a session. If that station is removed, is
+silent or stands aside, another one *stands in* for it. Values are compared by attach epoch, with offline after online,
+so a late entry about an old session changes nothing.
+
+A host that leaves a message unanswered is offline too (`station.absence_watch`).
 
 A host that is wrongly published as offline must attach again to be online. A station therefore stands in only if the
 stations that it hears confirm the silence, which they do not if merely a link has failed.
@@ -43,6 +45,8 @@ class Presence:
                 self._online_at.setdefault(value.slot, {})[topic & ~PRESENCE] = None
         self._down: set[int] = set()
         """The silent stations whose hosts have been scheduled."""
+        self._aside: list[int] = []
+        """The stations that stand aside, whose hosts have been scheduled too."""
         self._was_enabled = False
 
     def configured(self) -> None:
@@ -131,13 +135,15 @@ class Presence:
             self._heap.clear()
             self._due.clear()
             self._down.clear()
+            self._aside.clear()
             return
         for host in left:
             self._schedule(host, station.now + station.settings.presence_grace)
         down = self._silent_peers()
-        for slot in sorted(down - self._down):
+        aside = [peer for peer in station.fifo.peers if station.fifo.is_aside(peer, station.now)]
+        for slot in sorted((down - self._down) | set(aside).difference(self._aside)):
             self._schedule_hosts_of(slot, station.settings.presence_grace + self._rank() * RETRY)
-        self._down = down
+        self._down, self._aside = down, aside
         for _ in range(CHECKS_PER_TICK):
             if not self._heap or self._heap[0][0] > station.now:
                 break
@@ -200,7 +206,8 @@ class Presence:
         value = station.retained.get(PRESENCE | host)
         if value is None or value.is_offline:
             return
-        if not (value.slot == station.own or self._stands_in_for(value.slot) or host in station.erased):
+        is_responsible = value.slot == station.own or value.slot in self._aside or self._stands_in_for(value.slot)
+        if not (is_responsible or host in station.erased):
             return
         if value.slot in self._down and self._may_wait(host):
             self._schedule(host, station.now + max(RETRY, station.settings.presence_grace))
@@ -226,6 +233,11 @@ class Presence:
             return
         session.published_online = True
         self._write(Kind.ONLINE, *session.host_id, session.order, session.epoch)
+
+    def has_vanished(self, session: HostSession) -> None:
+        """Publish a host as offline that no longer answers in its session. Delivering that entry ends the session."""
+        if session.published_online and self.station.may_write:
+            self._write(Kind.OFFLINE, *session.host_id, session.order, session.epoch)
 
     def _write(self, kind: Kind, host: int, incarnation: int, order: int, epoch: int) -> None:
         name = f"{PRESENCE_PREFIX}{self.station.names[host]}"

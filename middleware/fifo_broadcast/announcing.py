@@ -10,8 +10,9 @@ after twice the interval, or alone after four times, but within a second. That d
 silent station, because it may learn of that station's entries only from the rounds.
 
 CLAIMS normally go only to near stations. The membership rules wait for the view of every member, so CLAIMS go directly
-to all stations whenever the view changes, and at every heartbeat while a removal is unsettled. A far station that has
-reported a different view is polled, and answers only the poller. See docs/internals/clusters.md.
+to all stations whenever the view changes, and at every heartbeat while a removal is unsettled. The same holds for
+standing aside. A far station that has reported a different view is polled, and answers only the poller. See
+docs/internals/clusters.md.
 """
 
 from __future__ import annotations
@@ -57,6 +58,7 @@ class ClaimsSender:
         self._announced: list[list[int]] = [[] for _ in range(6)]
         """The vectors last sent: stored, stable and GC watermark, followed by a gateway's three minima."""
         self._announced_view: GroupView | None = None
+        self._was_aside = False
         self._sent = 0
         """The argument `sent` of the last tick."""
         self._claims_at = 0
@@ -109,6 +111,7 @@ class ClaimsSender:
                             view=state.view_exchange.report(),
                             can_store=state.can_store,
                             is_uncopied=state.is_uncopied,
+                            fitness=state.fitness,
                         ),
                     )
                 )
@@ -167,7 +170,9 @@ class ClaimsSender:
         group_view = state.view_exchange.report()
         view = state.view_exchange.view
         unsettled = bool(group_view.closings) or bool(view.closed.keys() - view.final.keys())
-        if group_view != self._announced_view or (unsettled and now >= self.full_due):
+        is_aside = state.fitness.is_aside
+        has_changed = group_view != self._announced_view or is_aside != self._was_aside
+        if has_changed or ((unsettled or is_aside) and now >= self.full_due):
             return None
         reach = state.reach(now)
         return (*reach, *(slot for slot in want if slot not in reach))
@@ -296,9 +301,10 @@ class ClaimsSender:
             can_store=state.can_store,
             is_uncopied=state.is_uncopied,
             runs=self._runs(own[0]) if full else (),
+            fitness=state.fitness,
         )
         state.dirty = self.full_pending = self._want_all = False
-        self._announced_view = group_view
+        self._announced_view, self._was_aside = group_view, state.fitness.is_aside
         self._claims_at = now
         if full:
             self._full_at = now
@@ -327,4 +333,5 @@ class ClaimsSender:
             can_store=self._state.can_store,
             is_uncopied=self._state.is_uncopied,
             runs=self._runs(stored),
+            fitness=self._state.fitness,
         )

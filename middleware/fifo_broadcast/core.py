@@ -35,6 +35,7 @@ from roamcast.middleware.fifo_broadcast.peer_state import PeerState
 from roamcast.middleware.fifo_broadcast.repair import Repair
 from roamcast.middleware.fifo_broadcast.timestamps import UNKNOWN_BASE, is_valid_stamp
 from roamcast.middleware.model.effects import Effect, Notice, Reject
+from roamcast.middleware.model.fitness import Fitness
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import CONTROL_KINDS, Kind, Row, Vector
 from roamcast.middleware.model.settings import Settings
@@ -72,7 +73,6 @@ class FifoEntity(PeerState):
         """By origin, the id of a run that only one side of a fork has. The caller reports and removes them."""
         self._early: dict[int, dict[int, tuple[Row, RunStarts]]] = {}
         """The entries that have arrived ahead of a gap, by origin and number. Every known stream has a key."""
-        self._acknowledged: dict[int, dict[int, int]] = {}
         self._repair = Repair(self)
         self._forwarding = DataSender(self)
         self._claims_sender = ClaimsSender(self)
@@ -226,7 +226,7 @@ class FifoEntity(PeerState):
 
     def acknowledged_by(self, peer: int) -> Mapping[int, int]:
         """Return, by slot, the last entry of each stream that `peer` has reported as stored in this run."""
-        return self._acknowledged.get(peer, {})
+        return self.stored_by.get(peer, {})
 
     def stored_of_open_streams(self) -> tuple[tuple[int, int], ...]:
         """Return (slot, n) of the last stored entry of each stream that is not being ended."""
@@ -258,7 +258,7 @@ class FifoEntity(PeerState):
         # below which entries exist, and which of this station's have a second copy.
         if near := sender in self.accepted.claims:
             self._merge(sender, claims, now)
-        self._acknowledged.setdefault(sender, {}).update(claims.stored)
+        self.stored_by.setdefault(sender, {}).update(claims.stored)
         for slot, value in claims.stored:
             if slot == self.own and value > self.copies_at.setdefault(sender, 0):
                 self.copies_at[sender] = value
@@ -269,6 +269,7 @@ class FifoEntity(PeerState):
         self.known[sender] = max(self.known[sender], claims.sent)
         if claims.view is not None:
             self._note_storing(sender, claims)
+            self.reports[sender] = now, claims.fitness
         if claims.full or beyond is not None:
             self.silent_at[sender] = () if beyond is None else beyond.down
             (self.inaudible_at if self.own in self.silent_at[sender] else self.audible_at)[sender] = now
@@ -367,6 +368,12 @@ class FifoEntity(PeerState):
         """Set whether the entries of peers can be stored here, which CLAIMS report to them."""
         if can_store != self.has_room:
             self.has_room = can_store
+            self.owe_full()
+
+    def set_fitness(self, fitness: Fitness) -> None:
+        """Set this station's report about itself. A change of more than the sync time is announced at once."""
+        before, self.fitness = self.fitness, fitness
+        if (fitness.ailment, fitness.is_aside) != (before.ailment, before.is_aside):
             self.owe_full()
 
     def doubt_storing(self) -> None:

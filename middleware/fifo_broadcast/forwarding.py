@@ -1,6 +1,6 @@
 """First transmissions: this station's own entries and, at a gateway, the entries that it forwards between clusters.
 
-Of the gateways between two clusters, the first in rank that is not silent forwards. It reads from its message table, so
+Of the gateways between two clusters, the first in rank that is on duty forwards. It reads from its message table, so
 it needs no queue. Receivers drop duplicates, so two gateways that forward at once only waste bandwidth. Each send
 window depends only on what the direct receivers have stored, so a stalled station in another cluster blocks nothing
 here. See docs/internals/clusters.md.
@@ -75,9 +75,9 @@ class DataSender:
         if not state.peers:
             self.sent = stored
             return []
-        # Only live stations count. A stopped station acknowledges nothing, so if the window waited for it, every other
-        # station would stop sending after one window of entries.
-        rows = self._window([i for i in state.place.near if state.is_live(i, now)], state.own, self.sent)
+        # Only stations on duty count. One that is stopped or has a full disk acknowledges nothing, so if the window
+        # waited for it, every other station would stop sending after one window of entries.
+        rows = self._window([i for i in state.place.near if state.is_on_duty(i, now)], state.own, self.sent)
         if not rows:
             return []
         self.sent = rows[-1].n
@@ -106,6 +106,7 @@ class DataSender:
         live = [i for i in route.receivers if i in state.view_exchange.views and state.is_live(i, now)]
         if not live:
             return []
+        live = [i for i in live if not state.is_aside(i, now)] or live
         sent = min(state.accepted.claims[i][origin] for i in live) if route.sent is None else route.sent
         rows = self._window(live, origin, sent)
         route.sent = rows[-1].n if rows else sent

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from roamcast.middleware.fifo_broadcast.claims import Level
 from roamcast.middleware.fifo_broadcast.layout import Layout
@@ -10,6 +10,7 @@ from roamcast.middleware.fifo_broadcast.timestamps import Stamps
 from roamcast.middleware.fifo_broadcast.topology import Topology
 from roamcast.middleware.fifo_broadcast.view_exchange import ViewExchange
 from roamcast.middleware.model.effects import Effect, Notice
+from roamcast.middleware.model.fitness import FIT, Fitness
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.peer_timing import PeerTiming
 from roamcast.middleware.model.settings import AUTO_COPIES, Settings
@@ -60,6 +61,12 @@ class PeerState:
         """True from a failed commit until this station has stored a peer's entry again, or finds that it lacks none."""
         self.unable_to_store: set[int] = set()
         """The peers that have last reported that they cannot store entries."""
+        self.fitness = FIT
+        """This station's report about itself. `custody.duties` decides it."""
+        self.reports: dict[int, tuple[int, Fitness]] = {}
+        """The last such report of each peer, after the time of its arrival."""
+        self.stored_by: dict[int, dict[int, int]] = {}
+        """For each peer, near or far: the last entry of each stream that it has reported as stored in this run."""
         self.holders = self._find_holders()
         """The peers that can hold a second copy: all that are not known to be joining or handing over."""
         self.audible_at: dict[int, int] = {}
@@ -164,9 +171,28 @@ class PeerState:
             return True
         return station != self.own and now - self.last_heard.get(station, self._started_at) >= self.settings.down_after
 
+    def is_aside(self, station: int, now: int) -> bool:
+        """Return whether `station` leaves its duties to others. A far station repeats that, but may not revoke it."""
+        if station == self.own:
+            return self.fitness.is_aside
+        at, report = self.reports.get(station, (0, FIT))
+        return report.is_aside and (station not in self.place.far or now - at < self.settings.down_after)
+
+    def is_on_duty(self, station: int, now: int) -> bool:
+        """Return whether anything may be left to `station`, or wait for it: it is live, and does not stand aside."""
+        return self.is_live(station, now) and not self.is_aside(station, now)
+
+    def awaits_reports(self, now: int) -> bool:
+        """Return whether this station has just started, and knows nothing yet about peers that may be running."""
+        return not self.reports and not all(self.is_silent(peer, now) for peer in self.peers)
+
     def leader(self, group: tuple[int, ...], now: int) -> int:
-        """Return the gateway in `group` that should forward: the first that is not silent, or 0 if all are."""
-        return next((slot for slot in group if not self.is_silent(slot, now)), 0)
+        """Return the gateway in `group` that should forward, or 0 if all are silent.
+
+        That is the first on duty. Without one, the first that stands aside does what it can, and origins bypass it.
+        """
+        heard = [slot for slot in group if not self.is_silent(slot, now)]
+        return min(heard, key=lambda slot: self.is_aside(slot, now), default=0)
 
     def reach(self, now: int) -> tuple[int, ...]:
         """Return the direct receivers of DATA and CLAIMS: all near stations, and far ones that no gateway reaches."""
@@ -181,7 +207,7 @@ class PeerState:
     def _is_forwarded_to(self, station: int, group: tuple[int, ...], now: int) -> bool:
         """Return whether a gateway in `group` forwards to `station`, and no link on that path is reported silent."""
         leader = self.leader(group, now)
-        if not leader:
+        if not leader or self.is_aside(leader, now):
             return False
         # Suppose that this station hears the gateway, but the link between the gateway and `station` is broken. If it
         # relied on the gateway nevertheless, `station` would get its entries only by NACK, after learning that they
@@ -261,6 +287,22 @@ class PeerState:
         views = self.view_exchange.views
         serving = [n for peer, n in self.copies_at.items() if peer in views and views[peer].serving]
         return max(serving) if serving else self.table.origins[self.own].settled
+
+    def missing(self, now: int, earlier: Mapping[int, int]) -> dict[int, int]:
+        """Return the streams of which a peer that is heard has more than this station, each with its last entry there.
+
+        Under a steady load that may never be nothing. To wait for the entries of one moment, pass the `earlier` result
+        again until the result is empty.
+        """
+        closed, origins = self.view_exchange.view.closed, self.table.origins
+        found: dict[int, int] = {}
+        for peer in self.peers:
+            if self.is_heard(peer, now):
+                for slot, n in self.stored_by.get(peer, {}).items():
+                    last = min(n, earlier.get(slot, 0)) if earlier else n
+                    if last > max(origins[slot].stored, found.get(slot, 0)) and slot not in closed:
+                        found[slot] = last
+        return found
 
     def claim(self, station: int, stream: int, value: int) -> None:
         """Record that `station` has stored `stream` up to `value`."""

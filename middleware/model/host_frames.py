@@ -363,7 +363,7 @@ class Pong:
     """The entries that every station has stored, which no loss of a station can undo. Empty if it has not changed."""
     end: int | None = None
     """The position that covers everything that the station now has for the host; `sent` if it has sent all of that.
-    A station always sets it."""
+    A station always sets it. One that lacks entries of its peers names a position that the stream never reaches."""
     query: int = 0
     """The `Ping.query` that `topics` answers; 0 if there was none."""
     topics: tuple[str, ...] = ()

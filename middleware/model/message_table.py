@@ -348,10 +348,6 @@ class MessageTable:
             if (row := self.row_at(positions[index])) is not None:
                 yield positions[index], row
 
-    def addressees(self, after: int) -> list[int]:
-        """Return the hosts that have a direct message or a refusal after position `after`."""
-        return [host for host, positions in self._to_host.items() if positions and positions[-1] > after]
-
     def pending_count(self, host: int, after: int, upto: int) -> int:
         """Return the number of broadcasts and direct messages to `host` in (after, upto], received or not."""
         to_host = self._to_host.get(host, ())

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from roamcast.middleware.model.backlog import Duplicate
 from roamcast.middleware.model.config_records import LanFrame
+from roamcast.middleware.model.fitness import FIT, Fitness
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.live_past import Past
@@ -226,6 +227,8 @@ class Claims:
     """True while the sender is in its own `View.uncopied`."""
     runs: tuple[tuple[int, int], ...] = ()
     """In a full frame, (slot, id) pairs: the run in which the last stored entry of that stream was written."""
+    fitness: Fitness = FIT
+    """What ails the sender, and whether it stands aside."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -5,7 +5,8 @@ Nothing here is durable, and an absent host has no session. Every field has at m
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
@@ -97,6 +98,8 @@ class HostSession:
     """The monotonic time of the last proof that has followed a delivery."""
     reported_stable: Vector = ()
     """The last `Pong.stable`."""
+    missing: Mapping[int, int] = field(default_factory=dict)
+    """The entries of peers for want of which the last PONG has named no end (`PeerState.missing`)."""
 
     # ---- changed by `delivery.presence` ----
     order: int = 0

@@ -143,6 +143,8 @@ class StationState:
         """The session on each channel that has one."""
         self.detached: list[int] = []
         """The numbers of the hosts that have lost a session since `Presence.run_timers` last ran."""
+        self.moved: dict[int, None] = {}
+        """The hosts whose whereabouts or membership may have changed in this tick, for `AbsenceWatch`."""
         self.touched: dict[Record, None] = {}
         """The records that have changed since they were last saved and published."""
         self.next_tick: list[Callable[[], None]] = []
@@ -311,6 +313,7 @@ class StationState:
     def save(self, record: Record, *more: Write) -> None:
         """Register `record` and persist it atomically with `more`."""
         self.add(record)
+        self.moved[record.host_id.number] = None
         self.persist(PutRecord(record.image()), *more)
 
     def bind(self, enrolment: Record, host_id: HostId) -> None:

@@ -98,6 +98,7 @@ class ControlEntries:
         state = contenders.after_binding(state, station.hosts.get(row.host), row, update)
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         station.raise_join_order(row.number)
+        station.moved[row.host] = None
         self._sessions.nameless.note(row.host)
         self._expiry.end_replaced(row.host)
         binding_epoch, _ = row.sender_cursor
@@ -146,6 +147,8 @@ class ControlEntries:
                 state = replace(state, lossy=tuple(sorted({*state.lossy, *update.lossy})))
             if update.lost:
                 state = after_loss(state, update)
+            if (state.home, state.epoch, state.life) != (before.home, before.epoch, before.life):
+                station.moved[update.host] = None
             writes.append(station.registry.put(state))
             consequences.append(partial(self._apply_to_records, update, before, state))
         station.persist(*writes)

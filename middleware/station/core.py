@@ -46,6 +46,7 @@ from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.effects import Channel, Effect, Halt
+from roamcast.middleware.model.fitness import Standing
 from roamcast.middleware.model.host_frames import Hello, Move, Seen, UpFrame
 from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.rows import PRESENCE, HostId, Item, Kind, Row, SpoolItem
@@ -65,6 +66,7 @@ from roamcast.middleware.state.restatement import Restatement
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream_state import StreamState
 from roamcast.middleware.station.absence import Absences
+from roamcast.middleware.station.absence_watch import AbsenceWatch
 from roamcast.middleware.station.control_entries import ControlEntries
 from roamcast.middleware.station.delivery import Delivery
 from roamcast.middleware.station.forgetting import Forgetting, LogBarrier
@@ -118,7 +120,7 @@ class StationCore:
         self.migration = Migration(station)
         self.handoff = Handoff(station, self.sessions, self.migration, self.expiry.takeovers)
         self.admission = Admission(station, self.sessions, self.handoff, self.backpressure, self.expiry.takeovers)
-        self.failover = Failover(station, self.sessions, self.admission)
+        self.failover = Failover(station, self.sessions, self.admission, self.backpressure)
         self.uplink = Uplink(
             station,
             self.downlink,
@@ -128,6 +130,7 @@ class StationCore:
             self.subscriptions,
             self.live,
             self.quotas,
+            self.failover.isolation,
         )
         self.progress = ProgressPublisher(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
@@ -138,6 +141,8 @@ class StationCore:
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
         caches = (self.expiry, self.presence, self.quotas)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
+        self._absences = Absences(station, self.places)
+        self._watch = AbsenceWatch(self._absences, self.presence, self.subscriptions)
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
         self.joining_station = JoiningStation(station, bool(image.rows)) if station.view.sponsor else None
@@ -209,7 +214,8 @@ class StationCore:
         station.wall = wall
         station.clock_jumped_at = now
         self.live.start()
-        self.failover.start()
+        self.failover.isolation.restart()
+        self._absences.note_log()
         if self.joining_station is not None:
             return
         if self._unused_items:
@@ -237,7 +243,7 @@ class StationCore:
         """
         view, denials = self.station.view, self.subscriptions.denials
         is_steady = view is self._routine_view and view.serving and not view.retiring
-        return is_steady and not (self.failover.is_isolated or denials.needs_check)
+        return is_steady and not (self.is_isolated or denials.needs_check)
 
     def flush(self) -> list[Effect]:
         """Close the tick, and return its effects in order."""
@@ -248,6 +254,7 @@ class StationCore:
                 self.group.review_copies()
             self.failover.pair.update()
             self._delivery.run_and_admit()
+            self._watch.end_tick()
             self.watermark.announce()
             if batches := station.fifo.pump(station.now):
                 station.out += self.live.tagged(batches)
@@ -315,7 +322,11 @@ class StationCore:
             is_member = self.group.learn(slot, frame)
             self.sessions.announce_loss()
             if is_member:
+                was_aside = frame.fitness.is_aside and station.fifo.is_aside(slot, station.now)
                 station.out += station.fifo.receive_claims(slot, frame, station.now)
+                if frame.fitness.is_aside and not was_aside:
+                    self._routine_view = None
+                    self.admission.peer_is_down(slot)
             if station.fifo.forks:
                 self._report_forks()
         elif isinstance(frame, sf.Nack):
@@ -409,6 +420,7 @@ class StationCore:
         if rekeys:
             self.station.rekeys[number] = rekeys
         self.station.names[number] = name
+        self.station.moved[number] = None
         former = self.station.numbers.get(name)
         self.station.numbers[name] = number
         if former is not None:
@@ -688,9 +700,14 @@ class StationCore:
         """Set whether the driver passes on the entries of peers. It discards them while the disk is full."""
         self.station.fifo.set_can_store(can_store)
 
-    def commit_has_failed(self) -> None:
-        """Note that this core replaces one whose commit has failed, so that the next may fail too."""
+    def set_disk_pace(self, sync: int, is_slow: bool) -> None:
+        """Set `Fitness.sync`, and whether the disk is slow for more than a moment."""
+        self.failover.duties.sync, self.failover.duties.is_disk_slow = sync, is_slow
+
+    def commit_has_failed(self, standing: Standing) -> None:
+        """Note that this core replaces one, with this `standing`, whose commit has failed. The next may fail too."""
         self.station.fifo.doubt_storing()
+        self.failover.duties.standing = standing
 
     def _check_uplinks(self) -> None:
         reason = self._closed_by_driver
@@ -733,6 +750,7 @@ class StationCore:
             if due is not None and due <= station.now:
                 self.retention.collect()
                 self._check_uplinks()
+        self._watch.run_timers()
         self.uplink.slowed.run_timers()
         self.uplink.close_silent()
         self._delivery.run_own()
@@ -753,6 +771,7 @@ class StationCore:
             self.failover.next_deadline(),
             None if station.view.handing_over else self._custody_deadline(),
             station.fifo.next_deadline(station.now),
+            self._watch.next_deadline(),
             self.uplink.slowed.next_deadline(),
             self.uplink.silence_at if station.channels else None,
         )
@@ -932,8 +951,13 @@ class StationCore:
 
     @property
     def is_isolated(self) -> bool:
-        """Whether the station sends hosts away, because it is cut off from the stations that must copy its entries."""
-        return self.failover.is_isolated
+        """Whether the station is cut off from the stations that must copy its entries."""
+        return self.failover.isolation.is_isolated
+
+    @property
+    def standing(self) -> Standing:
+        """Whether and why the station leaves its duties to its peers."""
+        return self.failover.duties.standing
 
     @property
     def has_flushed(self) -> bool:
@@ -991,7 +1015,11 @@ class StationCore:
 
     def absences(self) -> Absences:
         """Return the queries about absent hosts."""
-        return Absences(self.station)
+        return self._absences
+
+    def watch_absences(self) -> AbsenceWatch:
+        """Return the source of the hosts that may need a wake-up. Use it within a tick."""
+        return self._watch
 
     def inspect(self) -> CoreStatus:
         """Return the queries for single parts of the status."""

@@ -53,7 +53,7 @@ class CoreStatus:
             "slot": station.own,
             "position": table.last_position,
             "hlc": station.hlc,
-            "uplinks": self.backpressure_reason or (ISOLATED if failover.is_isolated else "open"),
+            "uplinks": self.backpressure_reason or (ISOLATED if failover.isolation.is_isolated else "open"),
             "streams": self.streams(),
             "oldest_undelivered": _oldest_undelivered(station),
             "rows": table.rows_total,
@@ -64,7 +64,7 @@ class CoreStatus:
             "failover": {
                 "enabled": True,
                 "copies": fifo.copies,
-                "isolated": failover.is_isolated,
+                "isolated": failover.isolation.is_isolated,
                 "one_copy": failover.pair.has_one_copy,
                 "duplicates": len(station.duplicates),
             },

@@ -13,7 +13,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
@@ -25,6 +25,7 @@ from urllib.parse import urlsplit
 
 from standardwebhooks import Webhook
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.net.webhook_schedule import GONE, Hosts, Request, Schedule
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.transport.version import package_version
@@ -37,9 +38,15 @@ TIMEOUT_S: Final = 10.0
 
 
 class WebhookSender:
-    """A queue of hosts to wake, and the thread that reports them. The public methods are for the station's thread."""
+    """A queue of hosts to wake, and the thread that reports them. The public methods are for the station's thread.
 
-    def __init__(self, url: str, key: bytes, own: StationInfo) -> None:
+    Args:
+        clock_lead: Returns the microseconds by which the system clock is known to be ahead. A receiver rejects a
+            request that is dated more than a few minutes off.
+    """
+
+    def __init__(self, url: str, key: bytes, own: StationInfo, clock_lead: Callable[[], int] = int) -> None:
+        self._clock_lead = clock_lead
         self._url = urlsplit(url)
         self._signer = Webhook(key)
         self._own = own
@@ -124,16 +131,19 @@ class WebhookSender:
         self.failures += 1
         self._schedule.failed(request, time.monotonic(), status, retry_after)
 
+    def _now(self) -> datetime:
+        return datetime.fromtimestamp(time.time() - self._clock_lead() / SECOND, UTC)
+
     def _body(self, hosts: Hosts) -> str:
         listed = [{"name": name, "direct": is_direct} for name, is_direct in hosts.items()]
         data = {"group": self._own.group, "station": self._own.id, "hosts": listed}
-        now = datetime.now(UTC).isoformat(timespec="seconds")
+        now = self._now().isoformat(timespec="seconds")
         return json.dumps({"type": EVENT_TYPE, "timestamp": now, "data": data})
 
     def _post(self, request: Request) -> tuple[int, float]:
         """Make one attempt, and return the status of the answer and the seconds of its `Retry-After`."""
         request.body = request.body or self._body(request.hosts)
-        url, now = self._url, datetime.now(UTC)
+        url, now = self._url, self._now()
         headers = {
             "content-type": "application/json",
             "user-agent": f"roamcast/{package_version()}",
@@ -154,7 +164,7 @@ class WebhookSender:
             with _deadline(connection.sock, max(end - time.monotonic(), TIMEOUT_S / 2)):
                 connection.request("POST", target, request.body.encode(), headers)
                 with connection.getresponse() as answer:
-                    return answer.status, retry_after_s(answer.getheader("retry-after", ""), datetime.now(UTC))
+                    return answer.status, retry_after_s(answer.getheader("retry-after", ""), self._now())
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:

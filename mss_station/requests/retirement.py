@@ -137,7 +137,7 @@ class Retirement:
         return Contact(host.name, issued, host.slot)
 
     def _contacts(self, names: Iterable[str]) -> Iterator[Contact]:
-        absences, wall = self._engine.core.absences(), self._engine.clock.wall()
+        absences, wall = self._engine.core.absences(), self._engine.wall()
         for host in filter(None, map(self._registry.named, names)):
             if (last := absences.last_contact(host.number, wall)) is not None:
                 yield Contact(host.name, max(last[0], self._credential(host).at), max(last[1], host.slot))

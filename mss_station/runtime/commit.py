@@ -4,7 +4,7 @@ The store is in one of three states, which `mss-station status` shows:
 
 - `open`: commits succeed.
 - `reserve`: the disk is full. The reserve file has been deleted, so that acknowledgements, garbage collection and
-  handoffs still commit. Messages from hosts and peers are not accepted.
+  handoffs still commit. Messages from hosts are not accepted, and those of peers only while `DiskGuard` has room.
 - `closed`: even small commits fail, or the store is unwritable or locked by another process. No input is accepted.
 """
 
@@ -13,8 +13,10 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
+from roamcast.middleware.custody.attempt import may_fail_over
 from roamcast.middleware.model.host_frames import Hello, Move, NoSession, UpFrame, Wait
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutStart
@@ -29,6 +31,9 @@ RESERVE: Final = "reserve"
 CLOSED: Final = "closed"
 
 PROBE_INTERVAL: Final = SECOND
+SYNCS_PER_SLOW_PROBE: Final = 6
+SLOW_PROBE_SYNC_MAX_S: Final = 8.0
+"""An idle slow disk is tested after the time of so many syncs, of at most this duration, before it is forgotten."""
 LOG_INTERVAL: Final = 10 * SECOND
 NO_ROOM: Final = (
     "the disk of the station's store is almost full: it has no room for the reserve file; free space on the volume, "
@@ -59,7 +64,7 @@ class Committer:
         """The cause of the failure, for hosts and operators; None while the store is open."""
         self.since = 0
         """The time of the last failed commit, in UTC microseconds."""
-        self._probe_at = 0
+        self._probe_at = self._committed_at = 0
         self._log_at = 0
 
     def commit(self, writes: Sequence[StoreWrite], now: int) -> bool:
@@ -76,6 +81,7 @@ class Committer:
             self._failed(error, now)
             return False
         self._metrics.committed(time.perf_counter() - begin)
+        self._committed_at = now
         self._kill.reached("after-commit")
         return True
 
@@ -102,10 +108,7 @@ class Committer:
             self._log_failure(now)
         before = self.state
         try:
-            # The probe must change a row. SQLite skips an update that changes nothing, so such a probe would succeed on
-            # an unwritable disk, and the station would report a recovery every second.
-            for write in self._probe_writes:
-                self._store.commit((write,))
+            self._write_probe()
         except StoreNotCommitted as error:
             self.reason = str(error)
             return False
@@ -115,6 +118,20 @@ class Committer:
         else:
             self.state, self.reason = RESERVE, NO_ROOM
         return self.state != before
+
+    def _write_probe(self) -> None:
+        # The probe must change a row. SQLite skips an update that changes nothing, so such a probe would succeed on
+        # an unwritable disk, and the station would report a recovery every second.
+        for write in self._probe_writes:
+            self._store.commit((write,))
+
+    def time_slow_disk(self, now: int) -> None:
+        """Sync a slow disk now and then, so that an idle station knows whether it is still slow."""
+        pause = SYNCS_PER_SLOW_PROBE * min(self._store.latest_sync_s(), SLOW_PROBE_SYNC_MAX_S)
+        if self._store.slow_sync_s() is not None and now >= self._committed_at + pause * SECOND:
+            self._committed_at = now
+            with suppress(StoreNotCommitted):  # the next tick's commit reports it
+                self._write_probe()
 
     def log_slow_disk(self) -> None:
         """Log a warning, at a limited rate, while the store's syncs are slow."""
@@ -131,7 +148,7 @@ class Committer:
 class TurnedAwayHosts:
     """The hosts that sent a frame while the station served none. Each gets WAIT frames until `release`.
 
-    If the store is closed, a host with a resume token is sent to another station instead.
+    If the store is closed, a host with a resume token, or a new device, is sent to another station instead.
 
     Times are monotonic microseconds.
 
@@ -152,7 +169,7 @@ class TurnedAwayHosts:
         Only HELLO shows whether a host has a token, so a host that assumes a session is made to attach again.
         """
         if isinstance(frame, Hello):
-            if frame.token is None:
+            if not may_fail_over(frame):
                 return False
             self._notified_at.pop(channel, None)
             self._hosts.send(channel, move)

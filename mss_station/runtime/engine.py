@@ -20,6 +20,7 @@ from typing import Any, Final, cast
 from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
 from roamcast.middleware.model.rows import Row
@@ -137,6 +138,7 @@ class Engine:
         self._budget = ItemBudget()
         self._on_first_tick: list[Callback] = []
         self._before_timers: list[Callback] = []
+        self._after_timers: list[Callback] = []
         self._on_commit: list[Callable[[Sequence[StoreWrite]], None]] = []
         self._on_reload: list[Callable[[DurableState], None]] = []
 
@@ -163,6 +165,8 @@ class Engine:
         """The `backpressure_reason` as last passed to the core."""
         self._can_store = True
         """Whether the core was last told that the entries of peers are stored."""
+        self._standing = self.core.standing
+        """The standing of the last core that has run, which its successor continues after a failed commit."""
         self._housekeep_at = 0
         self._pacer = CollectionPacer()
         self._is_measure_due = True
@@ -264,6 +268,10 @@ class Engine:
         self.wall()
         return self._group_clock.state
 
+    def clock_lead(self) -> int:
+        """Return how far the system clock was ahead of the time in use in the latest tick. Safe from any thread."""
+        return self._clock_state.lead
+
     def is_reachable(self, slot: int) -> bool:
         """Return whether a station is this one, or is linked and not silent. A power loss closes no socket."""
         is_live = self.core.topology(self.clock.now()).is_live(slot)
@@ -352,6 +360,10 @@ class Engine:
     def before_timers(self, callback: Callback) -> None:
         """Call `callback` in every tick, after its input. An idle call must be cheap; others begin with `open_tick`."""
         self._before_timers.append(callback)
+
+    def after_timers(self, callback: Callback) -> None:
+        """Call `callback` after the core's timers, in the ticks that run them."""
+        self._after_timers.append(callback)
 
     def on_commit(self, callback: Callable[[Sequence[StoreWrite]], None]) -> None:
         """Call `callback` with the writes of each tick that has any, once they are durable."""
@@ -472,7 +484,7 @@ class Engine:
         state = self.committer.state
         # While the store is closed, no input may open a tick, not even a clock reading. That tick could never close,
         # and the loop would spin at full CPU.
-        if state == CLOSED or (state == RESERVE and isinstance(frame, DataBatch | MailBatch)):
+        if state == CLOSED or (state == RESERVE and not self._fits_in_reserve(frame)):
             return  # unacknowledged, so the peer retransmits it
         if not self._tick_open:
             self._begin(is_routine=True)
@@ -493,6 +505,9 @@ class Engine:
             self._current.core.receive_peer(slot, frame)
         else:
             self._current.core.receive_peer(slot, cast(PeerFrame, frame))
+
+    def _fits_in_reserve(self, frame: PeerInput) -> bool:
+        return self._disk.admit_to_reserve(frame.rows) if type(frame) is DataBatch else type(frame) is not MailBatch
 
     def _handle_links(self, now: int) -> None:
         while self.peers.lost:
@@ -569,7 +584,7 @@ class Engine:
         self._can_store = self.committer.state == OPEN
         core.set_can_store(self._can_store)
         if self.committer.since:
-            core.commit_has_failed()
+            core.commit_has_failed(self._standing)
         if self.is_linked:
             core.set_linked()
         if self._stop_at is not None:
@@ -608,11 +623,15 @@ class Engine:
     def _run_timers(self, core: StationCore) -> None:
         while self.peers.transferring:
             core.peer_transferring(self.peers.transferring.pop())
+        slow_s = self._store.slow_sync_s()
+        core.set_disk_pace(round((slow_s or self._store.latest_sync_s()) * SECOND), slow_s is not None)
         for participant in self._participants:
             participant.before_timers()
         # The configuration's changes reach the core in `after_timers`, between its timers and its flush. A change and
         # its consequences, such as a revocation and the end of that host's custody, are thus one transaction.
         core.expire()
+        for callback in self._after_timers:
+            callback()
         for participant in self._participants:
             participant.after_timers(self.peers)
 
@@ -668,9 +687,12 @@ class Engine:
     def _reload(self, *, rolled_back: bool) -> None:
         """Rebuild the core from the store. After a rollback, hosts must attach again."""
         if rolled_back:
+            self._is_measure_due = True
             for channel in self.core.attached_channels:
                 self.hosts.send(cast(bytes, channel), NoSession())
         self._move = Move(self.core.advertised_stations or self._move.stations)
+        if self._primed:
+            self._standing = self.core.standing
         headers = () if rolled_back else self.core.take_snapshot_headers()
         self._discard(rolled_back=rolled_back)
         image = self._store.load(with_lan=rolled_back)  # otherwise the replicator keeps its state
@@ -719,6 +741,8 @@ class Engine:
         recovered = self.committer.probe(self.clock.now())
         if self.committer.state == CLOSED:
             return
+        if self.core.standing.cause is Ailment.SLOW_DISK:
+            self.committer.time_slow_disk(self.clock.now())
         self._is_measure_due = True
         self._measure_disk()
         self._update_backpressure()

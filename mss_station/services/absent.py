@@ -89,7 +89,7 @@ class AbsentHosts:
     def _scan(self, client: Client, since: int) -> Iterator[None]:
         names: dict[int, list[str]] = {}
         backends = self._registry.host_set([GROUP_PREFIX + BACKEND])  # all users' messages may be waiting for one
-        for count, number in enumerate(self._engine.core.absences().hosts(), 1):
+        for count, number in enumerate(list(self._engine.core.absences().hosts()), 1):
             host = None if number in backends else self._registry.numbered(number)
             if host is not None and (last := self._last_seen(host)).at <= since:
                 names.setdefault(last.known_at, []).append(host.name)

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from roamcast.middleware.station.absence import OVERDUE_AFTER, Absence
+from roamcast.middleware.station.absence import Absence
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.control_server import Client
@@ -27,33 +27,19 @@ class WaitingHosts:
     def __init__(self, engine: Engine, load_item: Callable[[int, int], bytes | None]) -> None:
         self._engine = engine
         self._load_item = load_item
-        self._positions: deque[tuple[int, int]] = deque()
-        """(monotonic time, end of the log) for each of the last seconds."""
-        self._overdue = 0
-        """The end of the log `OVERDUE_AFTER` ago."""
         self._scans = Scans(engine.loop)
         self.commands: dict[str, Callable[[Client, Json], None]] = {"hosts waiting": self._start_scan}
         """The control requests that this class answers."""
-        engine.every_second(self._note_position)
 
     def absence(self, host: int) -> Absence | None:
         """Return the view of the host number `host`, unless it is evidently present."""
-        return self._engine.core.absences().of(host, self._engine.clock.now(), self._overdue, self._read_expiry)
-
-    def absence_after_silence(self, host: int) -> Absence | None:
-        """Return the view that the host will have if it stays silent until all its present messages are overdue."""
-        absences = self._engine.core.absences()
-        return absences.of(host, self._engine.clock.now() + OVERDUE_AFTER, absences.last_position, self._read_expiry)
+        now = self._engine.clock.now()
+        absence = self._engine.core.absences().of(host, now, self._read_expiry)
+        return None if absence is None or absence.absent_from > now else absence
 
     def _read_expiry(self, slot: int, n: int) -> int | None:
         data = self._load_item(slot, n)
         return None if data is None else decode_item(data).expires
-
-    def _note_position(self) -> None:
-        now = self._engine.clock.now()
-        self._positions.append((now, self._engine.core.absences().last_position))
-        while now - self._positions[0][0] >= OVERDUE_AFTER:
-            self._overdue = self._positions.popleft()[1]
 
     def _start_scan(self, client: Client, request: Json) -> None:
         self._scans.add(client, self._scan(client, deque(self._engine.core.absences().hosts())))

@@ -9,31 +9,21 @@ events cause no report, because waking a host changes its presence, and hosts co
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Hashable, Iterator
-from contextlib import suppress
+from collections.abc import Hashable
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from roamcast.middleware.model.effects import Notice
-from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.absence import Absence
-from roamcast.mss_station.errors import StoreNotCommitted
+from roamcast.middleware.station.absence_watch import AbsenceWatch
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.services.waiting import SLICE_HOSTS, WaitingHosts
+from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.metrics import Metrics
 
 if TYPE_CHECKING:
     from roamcast.mss_station.net.webhook import WebhookSender
-
-HOSTS_PER_ROUND: Final = 1_000
-"""The hosts that are examined in turn each second, besides the recipients of direct messages."""
-FOLLOWED_FOR: Final = 60 * SECOND
-"""The time after a direct message during which every round may examine its recipient. Without this limit, each host
-that stays in contact and does not acknowledge would lengthen all rounds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +58,7 @@ def next_report(absence: Absence, last: Report | None, now: int, interval: int) 
 
 
 class Wakeups:
-    """The service that passes the hosts to wake to the webhook, in one batch per second.
+    """The service that passes the hosts to wake to the webhook. The core's `AbsenceWatch` names the candidates.
 
     Args:
         interval: The microseconds between two reports about a host that stays absent.
@@ -83,22 +73,12 @@ class Wakeups:
         self._interval = interval
         self._metrics = metrics
         self._reports: dict[int, Report] = {}
-        self._turn: Iterator[int] = iter(())
-        """The hosts that have yet to be examined in turn."""
-        self._round: deque[int] = deque()
-        self._recipients: dict[int, int] = {}
-        """The recipients of direct messages that the next round examines, because their turn may be minutes away.
-        Each has the monotonic time until which it may be followed."""
-        self._round_recipients: dict[int, int] = {}
-        """Those that the current round examines."""
-        self._noted_position = 0
-        """The end of the log when its recipients were last noted."""
         self._found: dict[int, Report] = {}
+        """The reports of the current round, which share a request."""
         self._logged_problem: str | None = None
-        engine.every_second(self._start_round)
+        engine.on_first_tick(self._start)
+        engine.after_timers(self._examine_candidates)
         engine.loop.every_second(self._report_outcomes)
-        engine.loop.after_poll(self._continue_round)
-        engine.loop.add_deadline(lambda: 0 if self._round else None)
 
     @property
     def problem(self) -> str | None:
@@ -110,58 +90,35 @@ class Wakeups:
         sender = self._sender
         return {"reported": sender.reported, "queued": sender.queued, "problem": sender.problem}
 
-    def _start_round(self) -> None:
-        # Only entries in memory name their recipients. During a burst, a round can take so long that new entries have
-        # moved to the backlog by its end, so recipients are also noted while it runs.
-        absences = self._engine.core.absences()
-        until = self._engine.clock.now() + FOLLOWED_FOR
-        self._recipients.update(dict.fromkeys(absences.addressees(self._noted_position), until))
-        self._noted_position = absences.last_position
-        if self._round:
-            return
-        hosts = list(islice(self._turn, HOSTS_PER_ROUND))
-        if not hosts:
-            known = absences.hosts()  # without the forgotten ones
-            self._reports = {host: self._reports[host] for host in known if host in self._reports}
-            self._turn = iter(known)
-            hosts = list(islice(self._turn, HOSTS_PER_ROUND))
-        self._round_recipients, self._recipients = self._recipients, {}
-        self._round.extend(dict.fromkeys([*self._round_recipients, *hosts]))
+    def _start(self) -> None:
+        self._found = {}
+        self._engine.core.watch_absences().report()
 
-    def _continue_round(self) -> None:
-        if not self._round:
-            return
-        found = self._found
-        with suppress(StoreNotCommitted):  # the engine reports a failing store, and the host has another turn
-            for _ in range(min(SLICE_HOSTS, len(self._round))):
-                host = self._round.popleft()
-                if (report := self._examine(host)) is not None:
-                    found[host] = report
-        if found and not self._round:
-            self._found = {}
+    def _examine_candidates(self) -> None:
+        watch = self._engine.core.watch_absences()
+        while watch.found:
+            self._examine(watch, watch.found.popleft())
+        if self._found and not watch.is_in_round:
+            found, self._found = self._found, {}
             self._engine.after_commit(partial(self._send, found))
 
-    def _examine(self, host: int) -> Report | None:
-        now = self._engine.clock.now()
-        if not self._engine.core.absences().is_responsible(host, now):
-            return None
-        report = self._due(host, self._waiting.absence(host), now)
-        # A recipient that has just left, or whose app has just been frozen, does not count as absent yet. The
-        # report may also cover only earlier messages, which became overdue first.
-        until = self._round_recipients.get(host, 0)
-        if now < until and (report is None or not report.is_direct):
-            later = self._due(host, self._waiting.absence_after_silence(host), now)
-            if later is not None and later.is_direct:
-                self._recipients.setdefault(host, until)
-        return report
-
-    def _due(self, host: int, absence: Absence | None, now: int) -> Report | None:
-        return None if absence is None else next_report(absence, self._reports.get(host), now, self._interval)
+    def _examine(self, watch: AbsenceWatch, host: int) -> None:
+        if (absence := self._waiting.absence(host)) is None:
+            return
+        now, last = watch.station.now, self._reports.get(host)
+        if (report := next_report(absence, last, now, self._interval)) is not None:
+            last = self._found[host] = report
+        elif absence.is_undecided:
+            watch.look_again(host, now)
+        if last is not None and now < last.at + self._interval:
+            watch.look_again(host, last.at + self._interval)
 
     def _send(self, found: dict[int, Report], committed: bool) -> None:
         if committed:
             self._reports.update(found)
             self._sender.add({report.name: report.is_direct for report in found.values()})
+            if len(self._reports) > len(known := self._engine.core.absences().hosts()):  # some have been forgotten
+                self._reports = {host: report for host, report in self._reports.items() if host in known}
 
     def _report_outcomes(self) -> None:
         """Copy the sender's counts to the metrics, and log when requests start or cease to fail."""

@@ -328,6 +328,10 @@ class Store:
         """Return the seconds that a commit waits for the disk, if recent commits have repeatedly waited long."""
         return self._sync_times.slow_s(time.monotonic())
 
+    def latest_sync_s(self) -> float:
+        """Return the seconds that the latest commits have waited, for the disk or for a processor; 0 if very few."""
+        return self._sync_times.latest_s()
+
     def checkpoint(self) -> bool:
         """Copy the write-ahead log into the database and truncate it, without waiting for other connections.
 

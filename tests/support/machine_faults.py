@@ -1,4 +1,4 @@
-"""Give one station's process a slow disk, a wrong clock or narrow links. The machine itself stays as it is.
+"""Give one station's process a slow or failing disk, a wrong clock or narrow links. The machine itself stays as it is.
 
     with Cluster(home, 3, launch=machine_faults.launch) as group:
         s3 = group.station("s3")
@@ -11,7 +11,9 @@ A fault takes effect at once, and lasts across restarts until it is set to 0.
 
 from __future__ import annotations
 
+import errno
 import mmap
+import os
 import time
 from collections.abc import Mapping, Sequence
 from ctypes import Structure, c_double, c_int64, sizeof
@@ -31,7 +33,7 @@ STEP_S = 0.02
 class Faults(Structure):
     """The memory that a test shares with a station's process."""
 
-    _fields_ = (("sync_s", c_double), ("lead_s", c_double), ("slow_syncs", c_int64))
+    _fields_ = (("sync_s", c_double), ("lead_s", c_double), ("slow_syncs", c_int64), ("syncs_fail", c_int64))
 
 
 def slow_disk(station: LocalStation, seconds: float) -> None:
@@ -41,6 +43,11 @@ def slow_disk(station: LocalStation, seconds: float) -> None:
 
         lacking("a Python that links SQLite dynamically", "use your distribution's Python")
     _faults_of(station).sync_s = seconds
+
+
+def fail_syncs(station: LocalStation, fail: bool) -> None:
+    """Let every sync end with an I/O error."""
+    _faults_of(station).syncs_fail = fail
 
 
 def count_slow_syncs(station: LocalStation) -> int:
@@ -77,6 +84,8 @@ def _obey(faults: Faults) -> None:
         faults.slow_syncs += faults.sync_s > 0
         while (left_s := began + faults.sync_s - time.monotonic()) > 0:
             time.sleep(min(left_s, STEP_S))
+        if faults.syncs_fail:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     true_ns = time.time_ns
     time.time_ns = lambda: true_ns() + round(faults.lead_s * 1e9)

@@ -35,17 +35,23 @@ class Methods(Structure):
 
 
 def before_each_sync(wait: Callable[[], None]) -> None:
-    """Call `wait` in the thread that syncs. A database that is already open is not affected."""
+    """Call `wait` in the thread that syncs; its OSError fails the sync. A database that is open is not affected."""
 
     def delayed(sync: Callable[..., object], *arguments: object) -> object:
         wait()
         return sync(*arguments)
 
+    def delayed_in_sqlite(sync: Callable[..., object], *arguments: object) -> object:
+        try:
+            return delayed(sync, *arguments)
+        except OSError:
+            return _sqlite3.SQLITE_IOERR_FSYNC
+
     @cache
     def delayed_methods(address: int) -> Methods:
         original = Methods.from_address(address)
         methods = Methods.from_buffer_copy(original)
-        methods.sync = Sync(partial(delayed, original.sync))
+        methods.sync = Sync(partial(delayed_in_sqlite, original.sync))
         _callbacks.append(methods)
         return methods
 

@@ -17,6 +17,7 @@ from roamcast.middleware.model import payloads
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.backlog import NOBODY, Duplicate
 from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, LanStep, Version
+from roamcast.middleware.model.fitness import Ailment, Fitness
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
@@ -325,6 +326,9 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "claims-full": sf.Claims(True, ((0, 9),), ((0, 9),), ((0, 8),), 0, 0, (1, 4), GroupView((1, 4, 9), serving=False)),
     "claims-lossy": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 70_000),)),
     "claims-disk-full": sf.Claims(False, (), (), (), 0, 0, (), CLOSING, None, (4,), ((3, 9),), False, True),
+    "claims-aside": sf.Claims(
+        False, (), (), (), 0, 0, (), CLOSING, fitness=Fitness(Ailment.SLOW_DISK, 1_500_000, True)
+    ),
     "claims-runs": sf.Claims(
         True, ((3, 9),), (), (), 0, 0, (), CLOSING, None, (4, RUN_IDS[0]), runs=((3, RUN_IDS[-1]),)
     ),

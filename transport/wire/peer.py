@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.model import station_frames as frames
+from roamcast.middleware.model.fitness import Ailment, Fitness
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import PROOF_BYTES_MAX
 from roamcast.middleware.model.rows import Row, SpoolItem
@@ -104,6 +105,8 @@ _LAST_RUNS = ascending(group(SLOT, RUN_ID), limits.STATIONS_MAX, itemgetter(0))
 _PARTS = array(PART, limits.SPOOL_PARTS_MAX)
 _PROOF = octets(0, PROOF_BYTES_MAX)
 _BEYOND = optional(record(Beyond, integer(1, MARK_MAX), PAIRS, PAIRS, PAIRS, SLOTS))
+_AILMENT = Field(lambda reader: Ailment(integer(0, max(Ailment)).read(reader)), int)
+_FITNESS = record(Fitness, _AILMENT, NATURAL, FLAG)
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
@@ -141,7 +144,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
         _SLOT_LIST,
         GROUP_VIEW,
         _BEYOND,
-        added=(LOSSY, PAIRS, FLAG, FLAG, _LAST_RUNS),
+        added=(LOSSY, PAIRS, FLAG, FLAG, _LAST_RUNS, _FITNESS),
     ),
     Layout(42, frames.Nack, SLOT, COUNTER, COUNTER),
     Layout(43, frames.Pull, SLOT, NATURAL, NUMBERS),

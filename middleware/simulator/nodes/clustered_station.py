@@ -122,7 +122,8 @@ class ClusterStationNode(LiveStationNode):
                 continue
             self.sends["directly"] += 1
             shared = layout.group(layout.of(self.slot)[0], layout.of(slot)[0])
-            for gateway in (i for i in shared if i in living):
+            aside = [peer for peer, (_, report) in fifo.reports.items() if report.is_aside]
+            for gateway in (i for i in shared if i in living and i not in aside):
                 if self._is_reported_down(gateway, slot) or gateway in fifo.disconnected:
                     break
                 if now - fifo.last_heard.get(gateway, now - down_after) < down_after:

@@ -428,8 +428,10 @@ class StationNode:
         except DiskFull:
             self._trace.note("disk full", self.slot)
             self.disk.sync()  # keep the earlier commits
+            assert self.core is not None
+            standing = self.core.standing
             self._build()
-            self.put("commit_has_failed")
+            self.put("commit_has_failed", standing)
         if self._renewing:
             self._renewing = False
             self.disk.sync()

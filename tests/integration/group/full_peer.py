@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import shutil
 import sys
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 from roamcast.mss_station.testing import LocalGroup, wait_for
+from tests.support.small_volume import fill
 
 volume = Path(sys.argv[1])
 with closing(LocalGroup(2)) as group:
@@ -19,16 +20,14 @@ with closing(LocalGroup(2)) as group:
     group.cut("ada", "s2")
     group.agent("bob", "s1").close()
 
-    with suppress(OSError), (volume / "other").open("wb", buffering=0) as other:
-        while True:
-            other.write(bytes(4096))
+    filler = fill(volume)
     bodies = [bytes([number]) * 200_000 for number in range(10)]
     for body in bodies:
         assert ada.send("bob", body).wait(60) == "stored"
     assert s2.status()["store"]["state"] == "reserve"  # in this state, it still sends heartbeats
     assert s1.status()["failover"]["one_copy"]
 
-    (volume / "other").unlink()
+    filler.unlink()
     wait_for(lambda: not s1.status()["failover"]["one_copy"], "s2 to catch up")
     s1.kill()
     bob = group.agent("bob", "s2")

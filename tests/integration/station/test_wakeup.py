@@ -189,7 +189,8 @@ def test_a_hanging_backend_delays_neither_messages_nor_the_stop_and_a_restart_re
 
 
 def test_a_peer_reports_the_hosts_of_a_station_that_is_down(start, backend, monkeypatch):
-    monkeypatch.setattr("roamcast.mss_station.services.waiting.OVERDUE_AFTER", 500 * MS)
+    monkeypatch.setattr("roamcast.middleware.station.absence.OVERDUE_AFTER", 500 * MS)
+    monkeypatch.setattr("roamcast.middleware.station.absence_watch.OVERDUE_AFTER", 500 * MS)
     group, ada, bob = start(2, copies="1")
     admin = Admin(group.path("s1"))
 

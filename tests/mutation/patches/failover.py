@@ -329,14 +329,59 @@ MUTANTS = (
     Mutant(
         "isolated_keeps_hosts",
         "A station that is cut off from its peers keeps its hosts.",
-        Edit("middleware/custody/failover.py", "Failover._lacks_peers", "", "return False"),
+        Edit("middleware/custody/isolation.py", "Isolation._lacks_peers", "", "return False"),
     ),
     Mutant(
         "uncopied_keeps_hosts",
         "A station that hears its peers keeps its hosts although no peer stores its entries.",
         Edit(
-            "middleware/custody/failover.py", "Failover._lacks_peers", "now - self._copied_at >= 2 * timeout", "False"
+            "middleware/custody/isolation.py", "Isolation._lacks_peers", "now - self._copied_at >= 2 * timeout", "False"
         ),
+    ),
+    Mutant(
+        "isolation_ignores_pace",
+        "Stations that all have slow disks take each other for cut off.",
+        Edit("middleware/custody/isolation.py", "Isolation._lacks_peers", "SYNCS_PER_ANSWER", "0"),
+    ),
+    Mutant(
+        "slow_without_comparison",
+        "A station with a slow disk stands aside for a peer that has not called its own disk slow yet.",
+        Edit("middleware/custody/duties.py", "Duties._is_fitter", "QUICKER * peer.sync < own.sync", "True"),
+    ),
+    Mutant(
+        "relapse_returns_at_once",
+        "A station takes its duties back at once, however often it has relapsed.",
+        Edit("middleware/custody/duties.py", "Duties._consider_return", "self._has_lasted(standing.patience)", "True"),
+    ),
+    Mutant(
+        "returns_before_catching_up",
+        "A station takes its duties back while it still lacks the entries of its peers.",
+        Edit("middleware/custody/duties.py", "Duties._has_caught_up", "", "return True"),
+    ),
+    Mutant(
+        "window_waits_for_aside",
+        "The send window waits for a station that stands aside.",
+        Edit("middleware/fifo_broadcast/forwarding.py", "DataSender._pump_own", "state.is_on_duty", "state.is_live"),
+    ),
+    Mutant(
+        "aside_gateway_leads",
+        "Stations rely on a gateway that stands aside.",
+        Edit("middleware/fifo_broadcast/peer_state.py", "PeerState.is_aside", "", "return False"),
+    ),
+    Mutant(
+        "aside_keeps_presence",
+        "Nobody publishes the hosts of a station that stands aside as offline.",
+        Edit("middleware/delivery/presence.py", "Presence._check", "value.slot in self._aside", "False"),
+    ),
+    Mutant(
+        "drain_ends_without_entries",
+        "A station names the end of a backlog although it lacks entries of its peers.",
+        Edit("middleware/custody/uplink.py", "Uplink._has_all", "", "return True"),
+    ),
+    Mutant(
+        "stall_blames_host",
+        "A station that has stood still publishes a host as offline whose answer waits unread.",
+        Edit("middleware/station/absence_watch.py", "AbsenceWatch._begin_round", "now - first > STALL", "False"),
     ),
     Mutant(
         "stop_keeps_hosts",

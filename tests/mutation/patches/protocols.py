@@ -254,7 +254,7 @@ MUTANTS = (
         Edit(
             "middleware/fifo_broadcast/forwarding.py",
             "DataSender._pump_own",
-            "[i for i in state.place.near if state.is_live(i, now)]",
+            "[i for i in state.place.near if state.is_on_duty(i, now)]",
             "state.place.near",
         ),
     ),

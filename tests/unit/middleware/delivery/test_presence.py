@@ -54,7 +54,8 @@ def test_a_host_that_never_confirms_its_next_session_goes_offline(net, crowd):
 def test_a_move_shows_no_absence_even_to_a_station_with_a_full_disk(net, crowd):
     a, *_ = crowd
     configure(net, presence=True)
-    net.tick(2, lambda core: core.set_uplinks("the disk is full"))
+    for slot in net.slots:
+        net.tick(slot, lambda core: core.set_uplinks("the disk is full"))
     a.arrive(2)
     net.run(20 * SECOND)
     assert published(net, a) == [("ONLINE", a.epoch - 1), ("ONLINE", a.epoch)]

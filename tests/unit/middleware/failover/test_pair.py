@@ -132,11 +132,11 @@ def test_a_peer_whose_commit_has_failed_is_not_awaited_until_it_has_stored_again
     (a,) = net.attach(a=1)
     net.lose = entries(to=2)
     a.send("too large there")
-    net.tick(2, lambda core: core.commit_has_failed())
+    net.tick(2, lambda core: core.commit_has_failed(core.standing))
     net.wait_for(lambda: a.receipts.get(1) == "stored", within=2 * SECOND)
     net.lose = nothing
     net.wait_for(lambda: copies(net) == (2, False))
-    net.tick(2, lambda core: core.commit_has_failed())  # an idle pair recovers too
+    net.tick(2, lambda core: core.commit_has_failed(core.standing))  # an idle pair recovers too
     net.run(5 * SECOND)
     assert copies(net) == (2, False)
 

@@ -9,8 +9,9 @@ from roamcast.middleware.mobile_host.state import AgentImage
 from roamcast.middleware.model.host_frames import Ack, Ping
 from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.station.absence import OVERDUE_AFTER
 from tests.unit.middleware.custody.on_topics import configure
-from tests.unit.middleware.failover.group import entries, nothing
+from tests.unit.middleware.failover.group import Group, entries, nothing
 from tests.unit.middleware.failover.operations import lose
 
 BOUND = 20 * SECOND
@@ -187,7 +188,7 @@ def test_a_session_outranks_an_earlier_one_whose_station_has_bound_the_host_agai
     assert changes(watcher)[-1] == ("ada", True)
 
 
-@pytest.mark.rules("old_offline_ends_stand_in")
+@pytest.mark.rules("old_offline_ends_stand_in", presence_grace=3 * SECOND)  # shorter than the time to isolation
 def test_a_host_goes_offline_with_its_station_although_an_outdated_offline_entry_came_last(net):
     configure(net, presence=True)
     (ada,) = net.attach(ada=1)
@@ -197,8 +198,52 @@ def test_a_host_goes_offline_with_its_station_although_an_outdated_offline_entry
     ada.boot(1)
     net.wait_for(lambda: ada.station == 1)
     ada.suspend()
-    net.run(12 * SECOND)  # the grace period ends while the new session's entry still lacks its second copy
+    net.run(4 * SECOND)  # the grace period ends while the new session's entry still lacks its second copy
     net.release()
     assert not net.disks[2].last[PRESENCE | ada.number].is_offline
     net.kill(1)
     net.wait_for(lambda: net.disks[2].last[PRESENCE | ada.number].is_offline, within=BOUND)
+
+
+def is_offline(net, host):
+    return net.disks[min(net.cores)].last[PRESENCE | host.number].is_offline
+
+
+@pytest.mark.parametrize("slots", [(1,), (1, 2, 3)])
+@pytest.mark.parametrize("send", [lambda w: w.send("m", "bob"), lambda w: w.send("m"), lambda w: w.publish("m")])
+def test_a_host_that_has_vanished_is_offline_once_a_message_is_overdue_but_not_while_it_is_idle(slots, send):
+    net = Group(*slots)
+    configure(net, presence=True)
+    writer, bob = net.attach(writer=1, bob=slots[-1])
+    bob.subscribe()
+    net.run(100 * SECOND)
+    bob.misses = (object,)
+    net.run(60 * SECOND)
+    send(writer)
+    net.run(OVERDUE_AFTER - SECOND)
+    assert not is_offline(net, bob)
+    net.run(2 * SECOND)
+    assert is_offline(net, bob) and not is_offline(net, writer)
+    bob.misses = ()
+    net.wait_for(lambda: bob.got[-1] == "m" and not is_offline(net, bob))
+
+
+def test_a_host_whose_application_is_slow_to_acknowledge_stays_online(net):
+    watcher, bob = watch(net, 2, bob=1)
+    bob.acknowledges = False
+    watcher.send("m", to="bob")
+    net.run(120 * SECOND)
+    assert not watcher.deliveries and not bob.hellos
+
+
+@pytest.mark.rules("stall_blames_host", slots=(1,))
+def test_a_station_that_has_stood_still_does_not_take_its_hosts_for_silent(net):
+    configure(net, presence=True)
+    writer, bob = net.attach(writer=1, bob=1)
+    net.run(100 * SECOND)
+    bob.acknowledges = False
+    writer.send("m", to="bob")
+    net.run(SECOND)
+    net.now += 20 * SECOND
+    net.tick(1)
+    assert not is_offline(net, bob)

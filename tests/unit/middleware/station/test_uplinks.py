@@ -13,6 +13,12 @@ def waits(words) -> list[str]:
     return [word.reason for word in words if isinstance(word, Wait)]
 
 
+def fill(net, *slots) -> None:
+    """Close the uplinks of these stations. A station keeps its hosts only while no peer is fitter."""
+    for slot in slots:
+        net.tick(slot, lambda core: core.set_uplinks("disk full"))
+
+
 # ---- closed by the driver ----
 
 
@@ -31,7 +37,7 @@ def test_closed_uplinks_accept_nothing_and_give_the_reason(duo):
 
 def test_the_reason_is_repeated_but_not_for_every_frame(duo):
     net, _, w = duo()
-    net.tick(1, lambda core: core.set_uplinks("disk full"))
+    fill(net, 1, 2)
     said = [waits(w.transmit(Data(w.last_epoch, 1, 0, None, b"x"))) for _ in range(10)]
     assert said == [["disk full"], *[[]] * 9]
     net.run(net.settings.wait_interval)
@@ -42,15 +48,17 @@ def test_closed_uplinks_close_nothing_else(duo):
     """Acknowledgements, attachments, handoffs and messages from peers continue."""
     net, a, w = duo()
     w.arrive(2)
-    net.tick(1, lambda core: core.set_uplinks("disk full"))
+    fill(net, 1)
     w.send(b"m")
     net.deliver()
+    fill(net, 2)
     a.ack()
     w.ack()
     net.run(12 * SECOND)
     assert a.got == [b"m"] and not any(disk.rows for disk in net.disks.values())
     a.hello(1)
     assert [type(word) for word in a.received[:3]] == [LinkOptions, Welcome, Wait]
+    net.tick(2, lambda core: core.set_uplinks(None))
     a.arrive(2)
     a.write(b"n")
     assert w.got[-1] == b"n"
@@ -66,6 +74,7 @@ def test_no_number_before_a_peer_has_answered(make_net):
     a.arrive(1)
     net.run(12 * SECOND)
     stored = net.disks[1].streams[1].stored
+    fill(net, 2)
     net.crash(1)
     net.start(1, linked=False)
     a.hello(1)
@@ -84,6 +93,7 @@ def test_a_first_attach_waits_for_a_number(make_net):
     """Its BIND entry needs a number. The host gets WAIT, and WELCOME once a peer has answered."""
     net = make_net(1, 2)
     a = net.enrol("a")
+    fill(net, 2)
     net.crash(1)
     net.start(1, linked=False)
     net.run(2 * SECOND)  # the peer's heartbeat rules out a rival device
@@ -117,6 +127,7 @@ def test_a_first_attach_that_may_have_a_rival_is_confirmed_once_a_peer_has_answe
 def test_a_held_hello_goes_with_its_channel(make_net):
     net = make_net(1, 2)
     a = net.enrol("a")
+    fill(net, 2)
     net.crash(1)
     net.start(1, linked=False)
     net.run(2 * SECOND)  # the peer's heartbeat rules out a rival device

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MIB
 from roamcast.middleware.state.queue_room import MOVE_COPIES
 from roamcast.mss_station.runtime.disk_guard import DISK_LOW, SMALL_STORE_BYTES, DiskGuard
@@ -89,3 +90,14 @@ def test_a_disk_that_cannot_be_measured_does_not_stop_intake(tmp_path: Path, gua
     shutil.rmtree(tmp_path)
     guard.measure(0, 0)
     assert guard.reason is None
+
+
+def test_a_full_disk_takes_a_few_messages_of_peers_and_then_only_acknowledgements(
+    guard: DiskGuard, disk: SimpleNamespace
+) -> None:
+    disk.free = RESERVE_BYTES
+    guard.measure(0, 0)
+    message, progress = (SimpleNamespace(kind=kind, size=MIB // 4) for kind in (Kind.MAIL, Kind.PROGRESS))
+    assert sum(guard.admit_to_reserve([message]) for _ in range(100)) == 5
+    assert not guard.admit_to_reserve([progress, message])
+    assert sum(guard.admit_to_reserve([progress]) for _ in range(100)) == 10

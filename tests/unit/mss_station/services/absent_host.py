@@ -11,11 +11,12 @@ from tests.unit.middleware.conftest import Net
 INTERVAL = 300 * SECOND
 
 
-def absence_of(net, slot, host, overdue=0):
+def absence_of(net, slot, host):
     def read_expiry(*message):
         return decode_item(net._load(slot, *message)).expires
 
-    return net.cores[slot].absences().of(host.number, net.now, overdue, read_expiry)
+    absence = net.cores[slot].absences().of(host.number, net.now, read_expiry)
+    return absence if absence and absence.absent_from <= net.now else None
 
 
 class Scene:
@@ -35,12 +36,12 @@ class Scene:
         self.bob.cut()
         self.net.run(AWAY_AFTER)
 
-    def absence(self, slot=2, overdue=0):
-        return absence_of(self.net, slot, self.bob, overdue)
+    def absence(self, slot=2):
+        return absence_of(self.net, slot, self.bob)
 
-    def waiting(self, slot=2, overdue=0):
+    def waiting(self, slot=2):
         """Return None, "direct" or "other"."""
-        absence = self.absence(slot, overdue)
+        absence = self.absence(slot)
         return ("direct" if absence.has_direct() else "other") if absence and absence.has_messages() else None
 
     def report(self):
@@ -49,9 +50,6 @@ class Scene:
             return None
         self.last = report
         return "direct" if report.is_direct else "other"
-
-    def end(self, slot):
-        return self.net.cores[slot].station.table.last_position
 
     def responsible(self):
         return [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.core import AgentCore
+from roamcast.middleware.model.host_frames import Ping
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import Topic, Topics
@@ -97,23 +98,26 @@ def test_a_silent_session_is_absent_once_a_message_is_overdue():
     scene = Scene()
     scene.bob.attach(2, ping_s=240)
     scene.bob.ack()
-    before = scene.end(2)
-    scene.writer.write(b"m", to="bob")
-    assert scene.waiting(overdue=scene.end(2)) is None
     scene.net.run(OVERDUE_AFTER)
+    scene.writer.write(b"m", to="bob")
+    scene.net.run(OVERDUE_AFTER - 1)
+    assert scene.waiting() is None
+    scene.net.run(SECOND)
     assert scene.net.cores[2].status()["attached"] == ["bob"]
-    assert scene.waiting(overdue=before) is None
-    assert scene.waiting(overdue=scene.end(2)) == "direct"
+    assert scene.waiting() == "direct"
+    scene.bob.transmit(Ping(scene.bob.last_epoch, scene.bob.cursor))
+    assert scene.waiting() is None
 
 
 def test_another_station_sees_overdue_messages_through_the_replicated_floor():
     scene = Scene()
     scene.writer.write(b"m", to="bob")
     assert scene.waiting(3) is None
-    assert scene.waiting(3, overdue=scene.end(3)) == "direct"
+    scene.net.run(OVERDUE_AFTER + SECOND)
+    assert scene.waiting(3) == "direct"
     scene.visit()
     scene.net.run(OVERDUE_AFTER)
-    assert scene.waiting(3, overdue=scene.end(3)) is None
+    assert scene.waiting(3) is None
 
 
 def test_messages_wait_for_a_host_that_has_never_attached():
