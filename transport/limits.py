@@ -69,6 +69,9 @@ CODE_BYTES_MAX = 64
 TEXT_BYTES_MAX = 512
 """Human-readable text. The sender truncates longer ones."""
 
+PROBLEMS_MAX = 16
+"""Kinds of problem in one HEALTH frame."""
+
 ENDPOINT_BYTES_MAX = 256
 PORT_MAX = (1 << 16) - 1
 KEY_BYTES = 40

@@ -1,8 +1,8 @@
 """Frames of the station link, between two stations.
 
 docs/internals/station-link.md describes the link, and transport/wire.cddl the encoding, which follows the order of the
-fields. The frames of station mail, the configuration and joining are in `mail_frames`, `config_records` and
-`join_frames`.
+fields. The frames of station mail, the configuration, joining and health are in `mail_frames`, `config_records`,
+`join_frames` and `health_frames`.
 
 Every frame can be lost, duplicated or overtaken. Vectors are indexed by slot, and times are in microseconds.
 """
@@ -15,6 +15,7 @@ from roamcast.middleware.model.backlog import Duplicate
 from roamcast.middleware.model.config_records import LanFrame
 from roamcast.middleware.model.fitness import FIT, Fitness
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.health_frames import HealthReport
 from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailLinkFrame
@@ -464,4 +465,4 @@ BodyFrame = Pull | Body | Keep | Kept
 CustodyFrame = HandoffReq | State | SpoolPart | HandoffNack
 LinkFrame = Link | WentBack | NoLink | Refusal
 PeerFrame = DataBatch | Claims | Nack | BodyFrame | CustodyFrame | GroupFrame | LanFrame | LiveCast
-StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | Fragment | Mark | MarkEcho
+StationFrame = LinkFrame | PeerFrame | MailLinkFrame | LiveClock | Fragment | Mark | MarkEcho | HealthReport

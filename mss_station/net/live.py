@@ -2,7 +2,7 @@
 
 There is one DEALER per peer, connected to the peer's ROUTER for stations. The peer's main connection decides whether it
 is linked. Clock readings travel here too, because a station with a wrong clock refuses live messages
-(docs/internals/delta-causal.md).
+(docs/internals/delta-causal.md). So do health reports, which must not wait behind a backlog.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from typing import Final
 
 import zmq
 
+from roamcast.middleware.model.health_frames import HealthReport
 from roamcast.middleware.model.station_frames import LiveCast, LiveClock
 from roamcast.middleware.peer_link.clocks import INTERVAL, PeerClocks
 from roamcast.middleware.peer_link.core import Links
@@ -55,6 +56,8 @@ class LivePort:
         self.output: LiveOutput[int, bytes] = LiveOutput(self._write, partial(metrics.count, "live_unsent"))
         self.has_written: dict[int, bool] = {}
         """By slot: whether the connection has accepted a frame since the dialer last reset this."""
+        self.reports: dict[int, tuple[int, HealthReport]] = {}
+        """By slot: the monotonic time at which the peer's latest report arrived, and that report."""
         self.now = clock.now
         self.group_clock = GroupClock()
         self._links = links
@@ -107,6 +110,12 @@ class LivePort:
         lead = frame.wall - wall if ahead is None else ahead
         self.group_clock.observe(slot, lead, now, wall, is_measured=ahead is not None)
         return None if ahead is None else ClockOffset(ahead)
+
+    def send_report(self, report: HealthReport) -> None:
+        """Send this station's health to the linked peers whose queues have room."""
+        data = encode_peer(report)
+        for slot in self._dealers:
+            self._write(slot, data)
 
     def send_clocks(self) -> None:
         """Send the local clock reading to all peers if it is due. Call this about once a second."""

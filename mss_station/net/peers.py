@@ -20,6 +20,7 @@ import zmq
 from roamcast.middleware.model.config_records import LanAck, LanPacket
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.middleware.model.fragments import PEER_FIRST_FRAGMENT_BYTES, Fragment, Reassembly
+from roamcast.middleware.model.health_frames import HealthReport
 from roamcast.middleware.model.mail_frames import MailLinkFrame
 from roamcast.middleware.model.station_frames import (
     DataBatch,
@@ -50,7 +51,7 @@ from roamcast.transport.wire.peer import PEER, decode_peer, encode_peer
 
 NOBLOCK: Final = int(zmq.NOBLOCK)
 SNDMORE_NOBLOCK: Final = int(zmq.SNDMORE | zmq.NOBLOCK)
-UNEXPECTED: Final = (Link, WentBack, NoLink, Refusal, LiveClock, Fragment)
+UNEXPECTED: Final = (Link, WentBack, NoLink, Refusal, LiveClock, HealthReport, Fragment)
 """Frames that belong on a DEALER, or are never the content of fragments."""
 LAN_PACKET: Final = PEER.mark(LanPacket)
 RETIRED: Final = "retired"
@@ -217,6 +218,9 @@ class PeerPort:
             if isinstance(frame, LiveClock):
                 if self._may_send_live(user) and (offset := self.live.receive_clock(user, frame)) is not None:
                     feed(user, offset)
+            elif type(frame) is HealthReport:
+                if user is not None:
+                    self.live.reports[user] = (now, frame)
             elif type(frame) is Link:
                 self._receive_link(channel, station, user, frame, now, wall)
             elif slot is None:

@@ -19,6 +19,7 @@ from roamcast.middleware.model.backlog import NOBODY, Duplicate
 from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, LanStep, Version
 from roamcast.middleware.model.fitness import Ailment, Fitness
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.health_frames import HealthReport, Waiting
 from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
 from roamcast.middleware.model.live_past import Past
@@ -258,6 +259,9 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
     "peer-fragment-tag": Fragment(1_024, 70_000, b"piece", 2**47),
     "mark": sf.Mark(86_400_000_000),
     "mark-echo": sf.MarkEcho(86_400_000_000),
+    "health": HealthReport(
+        "disk_low", "full", (("disk_slow", "slow"),), (3,), 5_000_000, 12, 1, 5, True, False, Waiting(2, 7, WALL)
+    ),
     "live-clock": LiveClock(1_700_000_000_000_000, 86_400_000_000, -250, 86_399_000_000),
     "live-cast": LiveCast(
         WALL,

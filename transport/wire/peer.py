@@ -9,6 +9,7 @@ from roamcast.middleware.errors import ensure
 from roamcast.middleware.model import station_frames as frames
 from roamcast.middleware.model.fitness import Ailment, Fitness
 from roamcast.middleware.model.fragments import Fragment
+from roamcast.middleware.model.health_frames import HealthReport, Waiting
 from roamcast.middleware.model.host_frames import PROOF_BYTES_MAX
 from roamcast.middleware.model.rows import Row, SpoolItem
 from roamcast.middleware.model.station_frames import Beyond, LiveCast, LiveClock
@@ -110,6 +111,8 @@ _FITNESS = record(Fitness, _AILMENT, NATURAL, FLAG)
 _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
+_PROBLEMS = array(group(_CODE, _TEXT), limits.PROBLEMS_MAX)
+_WAITING = optional(record(Waiting, NATURAL, NATURAL, NATURAL))
 
 
 PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
@@ -172,6 +175,7 @@ PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(
     Layout(84, Fragment, _FRAME_BYTES, _FRAME_BYTES, octets(1, limits.BODY_BYTES_MAX), added=(NATURAL,)),
     Layout(85, frames.Mark, NATURAL),
     Layout(86, frames.MarkEcho, NATURAL),
+    Layout(87, HealthReport, _CODE, _TEXT, _PROBLEMS, _SLOT_LIST, *4 * (NATURAL,), FLAG, FLAG, _WAITING),
     *LAN_LAYOUTS,
     *MAIL_LAYOUTS,
     *GROUP_LAYOUTS,
