@@ -582,7 +582,9 @@ class Station:
             log=log,
             uploader=uploader,
             wakeups=wakeups,
+            waiting=waiting,
             metrics=metrics,
+            is_watched=lambda: self._site is not None and self._site.is_watched(),
             observers=self._observers,
         )
         stack.callback(sampler.close)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from itertools import chain, islice, takewhile
 from typing import Any
 
 from roamcast.middleware.custody.admission import Admission
@@ -13,11 +14,16 @@ from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
+from roamcast.middleware.model.health_frames import Waiting
+from roamcast.middleware.model.rows import PRESENCE, has_expired
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import backlog_size
+from roamcast.middleware.state.stream import backlog_size, pending_entries, subs_after
+from roamcast.middleware.station.absence import Absence
 
 ISOLATED = "this station is isolated: no peer stores a second copy of its messages"
+READ_PER_HOST = 32
+"""The most waiting messages of a host that are read to count them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +96,33 @@ class CoreStatus:
     def home_of(self, number: int) -> int:
         """Return the slot of the station that is known to have the host's latest session, or else has enrolled it."""
         return self.station.registry.state(number).home
+
+    def keeper_of(self, number: int) -> int:
+        """Return the slot of the host's last station, or of that station's successor; 0 if it is lost."""
+        return self.station.view.successor_of(self.home_of(number))
+
+    def waiting_for(self, absence: Absence) -> Waiting:
+        """Count the messages of an absent host that has some. The cost does not depend on their number.
+
+        Beyond `READ_PER_HOST`, the count comes from the sizes of queues, and includes messages that have expired.
+
+        Raises:
+            StoreNotCommitted: The driver cannot read the backlog.
+        """
+        station, record, upto = self.station, absence.record, absence.upto
+        table, acknowledged = station.table, record.stream.acked_cursor
+        spooled = ((each.position, each.item) for each in record.spool if each.position > acknowledged)
+        pending = chain(spooled, pending_entries(station, record, acknowledged, with_presence=False))
+        first = list(islice(takewhile(lambda each: each[0] <= upto, pending), READ_PER_HOST))
+        unexpired = [message for _, message in first if not has_expired(message.expires, station.wall)]
+        count = len(unexpired)
+        if len(first) == READ_PER_HOST:
+            after = min(upto, max(first[0][0], table.first_logged) - 1)
+            topics = (topic for topic in subs_after(station, record, upto) if topic < PRESENCE)
+            count = backlog_size(station, record)[0] + table.pending_count(record.host_id.number, after, upto)
+            count += sum(table.topic_count(topic, after, upto) for topic in topics)
+        oldest = next((table.find(each.slot, each.n) for each in unexpired or [each for _, each in first[-1:]]), None)
+        return Waiting(1, count, record.away_since if oldest is None else oldest.hlc)
 
     def host_numbers(self) -> list[int]:
         """Return the numbers of the hosts that have a state, a custody record or an attachment, in ascending order."""

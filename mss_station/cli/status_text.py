@@ -22,6 +22,7 @@ def format_status(status: Json, *, all_hosts: bool) -> str:
     names = station_names(status)
     summary = [
         *_station_lines(status),
+        *_peer_lines(status["links"]),
         *_failover_lines(status),
         *host_lines(status),
         *_message_log_lines(status, names),
@@ -68,6 +69,16 @@ def _station_lines(status: Json) -> Iterator[str]:
     )
     problems = status["health"]["problems"]
     yield from (problem["text"] for problem in problems if problem["kind"] == "disk_slow")
+
+
+def _peer_lines(links: list[Json]) -> Iterator[str]:
+    """Quote what the peers say about themselves, unless they are well."""
+    for link in links[:ROWS_SHOWN]:
+        if (health := link["health"]) is not None:
+            if not health["ready"]:
+                yield printable(f"peer {link['id']} is not ready ({health['reason']}): {health['text']}")
+            for problem in health["problems"]:
+                yield printable(f"peer {link['id']} has a problem ({problem['kind']}): {problem['text']}")
 
 
 def _failover_lines(status: Json) -> Iterator[str]:
@@ -286,11 +297,12 @@ def _links_table(links: list[Json]) -> str:
             "linked" if link["linked"] else "not linked",
             "never" if link["heard_s"] is None else f"{link['heard_s']:.1f} s ago",
             link["starts"],
+            "unknown" if link["health"] is None else "ready" if link["health"]["ready"] else "not ready",
             _link_problem(link),
         ]
         for link in links
     ]
-    return format_table(["peer", "state", "last frame", "starts", "problem"], rows, ROWS_SHOWN)
+    return format_table(["peer", "state", "last frame", "starts", "health", "problem"], rows, ROWS_SHOWN)
 
 
 def _link_problem(link: Json) -> str:

@@ -1,8 +1,12 @@
 """Health, metrics and the live page.
 
-If the HTTP port or systemd needs it, the loop takes an immutable snapshot once a second, whose cost depends only on the
-number of stations. The HTTP threads read the latest one and share no lock with the loop. The port opens before the
-store, so that probes are answered during a long start.
+If a peer, the HTTP port or systemd needs it, the loop takes an immutable snapshot once a second, whose cost depends
+only on the number of stations. The HTTP threads read the latest one and share no lock with the loop. The port opens
+before the store, so that probes are answered during a long start.
+
+**Adding a reason or a problem.** Add it to `health.py`, and to the tables in docs/reference/metrics.md. The station's
+report (`reports.py`) then carries it to the peers, and all pages show it. Add its effect and remedy to `ADVICE` in
+`consequences.py`. To look at the page during each ailment, run `python -m tests.integration.web.live_page_screens DIR`.
 
 **Adding a metric.** To count an event, call `Metrics.count` (`system/metrics.py`) with a new name, which must never
 contain a host's name. The counter is then exported as a label of `roamcast_operations_total`, unless `COUNTER_FAMILIES`

@@ -27,6 +27,7 @@ COUNTERS: Final = {
     "messages_accepted": "Durable messages accepted from this station's hosts.",
     "accepted_bytes": "Encoded size of the accepted messages.",
     "messages_refused": "Durable messages that this station has refused for good.",
+    "messages_discarded": "Waiting messages that this station has discarded, counted for each recipient.",
     "messages_replicated": "Durable messages of other stations' hosts that this station has stored.",
     "deliveries": "Stream entries sent to hosts, counted for each recipient and including retransmissions.",
     "commits_failed": "Transactions that were rolled back, and failed reads of the store.",

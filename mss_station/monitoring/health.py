@@ -15,7 +15,7 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
-from roamcast.mss_station.monitoring.snapshot import Snapshot
+from roamcast.mss_station.monitoring.snapshot import Peer, Snapshot
 from roamcast.mss_station.system.control import ControlConnection, Json, NotRunning
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.plain_text import printable
@@ -24,6 +24,7 @@ STUCK_AFTER: Final = 10 * SECOND
 """The age of the latest snapshot at which the event loop counts as stuck. The loop takes one every second."""
 SYNCS_PER_SNAPSHOT: Final = 5
 """The syncs that may lie between two snapshots: of a commit, a checkpoint and the delivery log."""
+SYNC_DELAY_MAX: Final = SYNCS_PER_SNAPSHOT * STUCK_AFTER
 ANSWER_TIMEOUT_S: Final = 10.0
 
 
@@ -100,11 +101,15 @@ def assess(snapshot: Snapshot | None, now: int) -> Health:
     """Judge a station by its latest snapshot, which is None while it starts. `now` is monotonic microseconds."""
     if snapshot is None:
         return Health(Reason.STARTING, "the station is opening its store")
-    sync = min(round((snapshot.faults.slow_sync_s or 0) * SECOND), STUCK_AFTER)
-    if (age := now - snapshot.taken_at) >= STUCK_AFTER + SYNCS_PER_SNAPSHOT * sync:
+    if (age := now - snapshot.taken_at) >= STUCK_AFTER + sync_delay(snapshot):
         return Health(Reason.STUCK, f"the station's loop has not run for {age // SECOND} s; check its disk and CPU")
     reason, text = next(_obstacles(snapshot), (None, "the station accepts messages"))
     return Health(reason, text, tuple(_problems(snapshot)))
+
+
+def sync_delay(snapshot: Snapshot) -> int:
+    """Return the microseconds by which a slow disk may delay the next snapshot."""
+    return min(SYNCS_PER_SNAPSHOT * round((snapshot.faults.slow_sync_s or 0) * SECOND), SYNC_DELAY_MAX)
 
 
 def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
@@ -147,12 +152,17 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
         yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
 
 
+def link_problem(peer: Peer) -> str:
+    """Describe the link to a peer that is not up."""
+    dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
+    return f"no link to {peer.id}: {peer.problem}{dialled}"
+
+
 def _problems(snapshot: Snapshot) -> Iterator[Problem]:
     faults = snapshot.faults
     for peer in snapshot.peers:
         if not peer.is_up:
-            dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
-            yield Problem(ProblemKind.PEER_DOWN, f"no link to {peer.id}: {peer.problem}{dialled}")
+            yield Problem(ProblemKind.PEER_DOWN, link_problem(peer))
     if snapshot.intake.has_one_copy:
         peer_id = " or ".join(peer.id for peer in snapshot.peers) or "the other station"
         text = (

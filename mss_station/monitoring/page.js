@@ -1,4 +1,5 @@
 // The live page of a station. It polls page.json, and inserts all data as text.
+// The verdict and the explanations come from the station: see group_view.py and consequences.py.
 
 const POLL_MS = 1000;
 const TIMEOUT_MS = 5000;
@@ -10,6 +11,7 @@ const UNKNOWN = "–";
 const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 const whole = (number) => number.toLocaleString("en-US");
 const rounded = (number) => number.toLocaleString("en-US", { maximumFractionDigits: Math.abs(number) < 10 ? 1 : 0 });
+const counted = (number, noun, plural = `${noun}s`) => `${whole(number)} ${number === 1 ? noun : plural}`;
 
 function scaleBytes(count) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -28,7 +30,8 @@ function duration(seconds) {
   const size = Math.abs(seconds);
   if (size < 1) return `${rounded(seconds * 1000)} ms`;
   if (size < 120) return `${rounded(seconds)} s`;
-  return size < 7200 ? `${rounded(seconds / 60)} min` : `${rounded(seconds / 3600)} h`;
+  if (size < 7200) return `${rounded(seconds / 60)} min`;
+  return size < 172_800 ? `${rounded(seconds / 3600)} h` : `${rounded(seconds / 86_400)} days`;
 }
 
 function rate(counter) {
@@ -52,7 +55,7 @@ const TILES = [
   { id: "delivered", title: "Delivered to hosts", measure: rate("deliveries"), scale: perSecond },
   { id: "live", title: "Live deliveries", measure: rate("live_given"), scale: perSecond },
   { id: "attached", title: "Attached hosts", measure: (now) => now.hosts.attached, scale: (n) => [n, ""] },
-  { id: "backlog", title: "Backlog", measure: (now) => now.storage.backlog_bytes, scale: scaleBytes },
+  { id: "backlog", title: "Backlog on disk", measure: (now) => now.storage.backlog_bytes, scale: scaleBytes },
   { id: "refused", title: "Refused messages", measure: rate("messages_refused"), scale: perSecond },
   { id: "commit", title: "Mean commit time", measure: meanCommitMs, scale: (ms) => [ms, "ms"] },
 ];
@@ -88,7 +91,8 @@ function setChildren(id, children) {
 }
 
 let history = [];
-let answeredAt = null;
+let latest = null; // the last answer that had a snapshot
+let currentAt = null; // when the figures were last known to be current
 
 function remember(snapshot) {
   const last = history.at(-1);
@@ -100,17 +104,22 @@ function remember(snapshot) {
   history = [...history.filter((each) => each.time_s >= snapshot.time_s - HISTORY_S), snapshot];
 }
 
-function showVerdict(tone, title, text) {
+function showVerdict({ tone, title, text }) {
   byId("verdict").className = tone;
   setText("verdict-title", title);
-  setText("verdict-text", text && text[0].toUpperCase() + text.slice(1) + ".");
+  setText("verdict-text", text);
   document.title = [title, history.at(-1)?.station.id, "Roamcast"].filter(Boolean).join(" · ");
 }
 
-function showProblems(health) {
-  const items = health.problems.map((problem) => element("li", "dot warning", problem.text));
-  if (!health.ready) items.unshift(element("li", "dot bad", `no messages are accepted (${health.reason})`));
-  setChildren("problems", items.length ? items : [element("li", "muted", "None")]);
+// Each word has an element, so that a line does not break within an option.
+const command = (text) => element("code", "", ...text.split(/( )/).map((word) => element("span", "", word)));
+
+function incident({ tone, heading, causes, effect, steps }) {
+  const step = (each) => element("li", "", each.text, ...(each.command ? [command(each.command)] : []));
+  const what = [...causes.map((cause) => element("p", "muted", cause)), element("p", "effect", effect)];
+  const remedy = [element("h3", "", "What to do"), element("ol", "", ...steps.map(step))];
+  const parts = [element("div", "", element("h2", "dot", heading), ...what), element("div", "", ...remedy)];
+  return element("section", `card incident ${tone}`, ...parts);
 }
 
 function showTile({ id, measure, scale }) {
@@ -130,35 +139,72 @@ function showTile({ id, measure, scale }) {
   tile.querySelector("polygon").setAttribute("points", area.join(" "));
 }
 
-function stationRow(id, tone, state, values) {
-  const cells = PEER_COLUMNS.map(([label], i) => {
-    const cell = element("td", "", ...values.slice(i, i + 1));
+function stationRow({ id, is_here, tone, state, problems, attached }) {
+  const name = element("span", "name", id, ...(is_here ? [element("span", "muted", " this station")] : []));
+  const detail = [problems, attached === null ? "" : `${counted(attached, "host")} attached`].filter(Boolean);
+  return element("li", tone, name, element("span", "state dot", state), element("p", "muted", detail.join(" · ")));
+}
+
+function linkRow(peer) {
+  const cells = PEER_COLUMNS.map(([label, show]) => {
+    const cell = element("td", "", show(peer));
     cell.dataset.label = label;
     return cell;
   });
-  return element("tr", "", element("td", "", id), element("td", `dot ${tone}`, state), ...cells);
+  const link = peer.is_up === null ? "unknown" : peer.is_up ? "linked" : "down";
+  const state = peer.state === "active" ? link : `${link}, ${peer.state}`;
+  return element("tr", "", element("td", "", peer.id), element("td", "", state), ...cells);
 }
 
-function showStations({ station, peers }, health) {
-  const rows = peers.map((peer) => {
-    const state = (peer.is_up ? "linked" : "down") + (peer.state === "active" ? "" : `, ${peer.state}`);
-    return stationRow(peer.id, peer.is_up ? "good" : "bad", state, PEER_COLUMNS.map(([, show]) => show(peer)));
-  });
-  setChildren("stations", [stationRow(station.id, health.ready ? "good" : "bad", "this station", []), ...rows]);
-}
-
+// Each value is a text, or an array of a text and the children of a note below it.
 function showFacts(id, facts) {
-  const row = ([name, value]) => element("div", "", element("dt", "", name), element("dd", "", value));
+  const row = ([name, fact]) => {
+    const [value, ...note] = [fact].flat();
+    const notes = note.length ? [element("dd", "note", ...note)] : [];
+    return element("div", "", element("dt", "", name), element("dd", "", value), ...notes);
+  };
   setChildren(id, Object.entries(facts).map(row));
 }
 
-function showSnapshot(snapshot, health) {
+function waitingFacts(waiting, { intake }) {
+  const cannotCount = intake.store_failure !== null || intake.is_joining;
+  if (waiting === null) return { "Waiting for absent hosts": cannotCount ? "unknown" : "counting" };
+  if (!waiting.hosts) return { "Waiting for absent hosts": "none" };
+  return {
+    "Waiting for absent hosts": counted(waiting.messages, "message"),
+    "Hosts that they wait for": [whole(waiting.hosts), "To name them:", command("mss-station hosts waiting DIR")],
+    "Age of the oldest": duration(waiting.oldest_s),
+  };
+}
+
+function keptFacts({ peers, intake }) {
+  if (!peers.length) return {};
+  if (intake.store_failure !== null) return { "Kept for stations": "unknown" };
+  const behind = peers.filter((peer) => peer.lacking !== 0 && (!peer.is_up || peer.report?.reason));
+  if (!behind.length) return { "Kept for stations": "none" };
+  const entries = ({ lacking }) => (lacking === null ? "all that it lacks" : counted(lacking, "entry", "entries"));
+  const note = "Messages and acknowledgements that it has yet to copy, even if hosts have read them.";
+  return Object.fromEntries(behind.map((peer) => [`Kept for station ${peer.id}`, [entries(peer), note]]));
+}
+
+function showGroup({ stations, waiting, discarded, refused, uncounted }, snapshot) {
+  setChildren("stations", stations.map(stationRow));
+  const scope = `Both count from each station's start${uncounted ? `, without ${uncounted}` : ""}.`;
+  showFacts("waiting", {
+    ...waitingFacts(waiting, snapshot),
+    ...keptFacts(snapshot),
+    Discarded: counted(discarded, "message"),
+    Refused: [counted(refused, "message"), scope],
+  });
+}
+
+function showSnapshot(snapshot) {
   const { station, hosts, storage, counters, intake } = snapshot;
   setText("name", station.id);
   setText("identity", `group ${station.group} · slot ${station.slot} · start ${station.starts} · v${station.version}`);
-  showProblems(health);
   TILES.forEach(showTile);
-  showStations(snapshot, health);
+  setChildren("links", snapshot.peers.map(linkRow));
+  byId("link-section").hidden = !snapshot.peers.length;
   showFacts("messages", {
     "Hosts enrolled in the group": whole(hosts.enrolled),
     "Hosts waiting to attach": whole(hosts.attaching),
@@ -167,7 +213,7 @@ function showSnapshot(snapshot, health) {
     "Unread station mail": whole(storage.mail_unread),
   });
   showFacts("storage", {
-    "Backlog entries": `${whole(storage.backlog_entries)} (${bytes(storage.backlog_bytes)})`,
+    "Backlog, for hosts and stations": `${whole(storage.backlog_entries)} (${bytes(storage.backlog_bytes)})`,
     "Message log entries": `${whole(storage.log_entries)} (${bytes(storage.log_bytes)})`,
     "Entries that a peer lacks": whole(storage.unreplicated),
     "Database + WAL": `${bytes(storage.database_bytes)} + ${bytes(storage.wal_bytes)}`,
@@ -176,21 +222,37 @@ function showSnapshot(snapshot, health) {
   byId("data").hidden = false;
 }
 
-function show({ health, snapshot }) {
+// Old figures stay as a record, but no station keeps its state or its colour.
+function markOutdated() {
+  const unknown = { tone: "unknown", state: "Unknown", problems: "", attached: null };
+  setChildren("stations", latest?.group.stations.map((station) => stationRow({ ...station, ...unknown })) ?? []);
+  setChildren("links", latest?.snapshot.peers.map((peer) => linkRow({ ...peer, is_up: null })) ?? []);
+  byId("data").className = "outdated";
+}
+
+function show(data) {
+  const { group, snapshot } = data;
   if (snapshot) {
+    latest = data;
     remember(snapshot);
-    showSnapshot(snapshot, health);
+    showSnapshot(snapshot);
   }
-  byId("data").classList.toggle("outdated", !snapshot || health.reason === "stuck");
-  if (!health.ready) showVerdict("bad", "Not ready", health.text);
-  else if (health.problems.length) showVerdict("warning", "Ready, with problems", health.text);
-  else showVerdict("good", "Ready", health.text);
+  if (group.is_current) {
+    currentAt = new Date();
+    showGroup(group, snapshot);
+    byId("data").className = "";
+  } else {
+    markOutdated();
+  }
+  showVerdict(group.verdict);
+  setChildren("problems", group.incidents.map(incident));
 }
 
 function showSilence() {
-  const since = answeredAt ? `. The figures below are from ${answeredAt.toLocaleTimeString()}` : "";
-  showVerdict("bad", "No answer", `the station has stopped or cannot be reached${since}`);
-  byId("data").classList.add("outdated");
+  const since = currentAt ? ` The figures below are from ${currentAt.toLocaleString()}.` : "";
+  showVerdict({ tone: "bad", title: "No answer", text: `The state of the group is unknown.${since}` });
+  setChildren("problems", latest ? [incident(latest.group.if_silent)] : []);
+  markOutdated();
 }
 
 async function poll() {
@@ -199,7 +261,6 @@ async function poll() {
     .catch(() => null);
   setTimeout(poll, POLL_MS);
   if (data) {
-    answeredAt = new Date();
     show(data);
   } else {
     showSilence();
@@ -213,5 +274,11 @@ for (const { id, title } of TILES) {
   byId("tiles").append(tile);
 }
 const headings = ["Station", "Link", ...PEER_COLUMNS.map(([label]) => label)];
-setChildren("station-headings", headings.map((label) => element("th", "", label)));
+setChildren("link-headings", headings.map((label) => element("th", "", label)));
+// A phone suspends a page that is out of sight, so what it shows on its return may be hours old.
+document.addEventListener("visibilitychange", () => {
+  if (document.hidden || currentAt === null || Date.now() - currentAt < TIMEOUT_MS) return;
+  showVerdict({ tone: "unknown", title: "Connecting", text: "" });
+  markOutdated();
+});
 poll();

@@ -8,13 +8,15 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import asdict
+from functools import partial
 from http import HTTPStatus
 from importlib.resources import files
 from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring import exporter
-from roamcast.mss_station.monitoring.health import Health, Reason, assess
+from roamcast.mss_station.monitoring.group_view import group_view
+from roamcast.mss_station.monitoring.health import STUCK_AFTER, Health, Reason, assess
 from roamcast.mss_station.monitoring.server import HttpServer, Response, text_response
 from roamcast.mss_station.monitoring.snapshot import Snapshot
 
@@ -23,6 +25,9 @@ PAGE_FILES: Final = {
     "/page.css": ("page.css", "text/css; charset=utf-8"),
     "/page.js": ("page.js", "text/javascript; charset=utf-8"),
 }
+
+WATCHED_FOR: Final = 10 * SECOND
+"""The time for which the page counts as open after it has fetched its data."""
 
 Render = Callable[[Snapshot | None, Health], Response]
 
@@ -51,9 +56,11 @@ class Site:
             path: Response(HTTPStatus.OK, kind, files("roamcast.mss_station.monitoring").joinpath(name).read_bytes())
             for path, (name, kind) in PAGE_FILES.items()
         }
+        self._watched_until = 0
+        self._page_data = {each: _Cached(partial(_page_data, is_current=each)) for each in (True, False)}
         self._renderers: dict[str, Render] = {
             "/metrics": _Cached(_metrics),
-            "/page.json": _Cached(_page_data),
+            "/page.json": self._watch,
             "/healthz": _liveness,
             "/readyz": _readiness,
         }
@@ -61,6 +68,15 @@ class Site:
     def publish(self, snapshot: Snapshot) -> None:
         """Replace the snapshot. This takes no lock, so no client can delay it."""
         self._snapshot = snapshot
+
+    def is_watched(self) -> bool:
+        """Return whether somebody has the page open."""
+        return self._now() < self._watched_until
+
+    def _watch(self, snapshot: Snapshot | None, health: Health) -> Response:
+        now = self._now()
+        self._watched_until = now + WATCHED_FOR
+        return self._page_data[snapshot is not None and now - snapshot.taken_at < STUCK_AFTER](snapshot, health)
 
     def get(self, path: str) -> Response:
         """Return the resource at `path`."""
@@ -91,11 +107,12 @@ def _metrics(snapshot: Snapshot | None, health: Health) -> Response:
     return Response(HTTPStatus.OK, exporter.CONTENT_TYPE, exporter.exposition(snapshot, health))
 
 
-def _page_data(snapshot: Snapshot | None, health: Health) -> Response:
+def _page_data(snapshot: Snapshot | None, health: Health, *, is_current: bool) -> Response:
     data = None
     if snapshot is not None:
         data = {**asdict(snapshot), "counters": dict(snapshot.counters), "time_s": snapshot.taken_at / SECOND}
-    body = json.dumps({"health": health.to_json(), "snapshot": data})
+    group = group_view(snapshot, health, is_current=is_current)
+    body = json.dumps({"health": health.to_json(), "group": group, "snapshot": data})
     return Response(HTTPStatus.OK, "application/json", body.encode())
 
 

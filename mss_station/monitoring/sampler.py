@@ -18,12 +18,16 @@ from roamcast.mss_station.errors import StoreDamaged, StoreError
 from roamcast.mss_station.log.uploader import Uploader
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.mail.service import MailService
+from roamcast.mss_station.monitoring.census import Census
 from roamcast.mss_station.monitoring.health import Health, assess
+from roamcast.mss_station.monitoring.reports import PeerReports, report_json, report_of
 from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
 from roamcast.mss_station.net.listeners import Listeners
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.clusters import ClusterMonitor
+from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.control import Json
@@ -34,6 +38,8 @@ MESSAGE_KINDS: Final = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
 
 
 STALLED_AFTER: Final = 30 * SECOND
+DISCARD_SHOWN: Final = 1_800 * SECOND
+"""The time for which a discard counts as recent, as in the alert rules."""
 
 
 class Stalls:
@@ -60,7 +66,10 @@ class Stalls:
 class Sampler:
     """The source of snapshots of the station in the directory `path`. It also counts the committed messages.
 
+    Every second, it reports the station's health to the peers.
+
     Args:
+        is_watched: Returns whether somebody has the live page open.
         observers: Functions that the station's thread calls with a new snapshot every second.
     """
 
@@ -79,7 +88,9 @@ class Sampler:
         log: DeliveryLog,
         uploader: Uploader | None,
         wakeups: Wakeups | None,
+        waiting: WaitingHosts,
         metrics: Metrics,
+        is_watched: Callable[[], bool],
         observers: Sequence[Callable[[Snapshot], object]],
     ) -> None:
         self.identity = identity
@@ -97,16 +108,28 @@ class Sampler:
         self._metrics = metrics
         self._observers = observers
         self._published: Snapshot | None = None
+        self._is_watched = is_watched
         self._stalls = Stalls()
+        self._reports = PeerReports(engine.peers)
+        self._census = Census(engine, waiting)
+        self._discarded = 0
+        self._discard_shown_until = 0
         engine.on_commit(self._count_messages)
         engine.loop.every_second(lambda: self._stalls.observe(engine.core.inspect().streams(), engine.clock.now()))
-        if observers:
-            engine.loop.every_second(self._publish)
+        engine.loop.every_second(self._publish)
 
     def _publish(self) -> None:
-        self._published = self.take()
+        live = self._engine.peers.live
+        if not (self._observers or live.has_peers):
+            return
+        if (discarded := self._metrics.counters.get("messages_discarded", 0)) > self._discarded:
+            self._discarded, self._discard_shown_until = discarded, self._engine.clock.now() + DISCARD_SHOWN
+        snapshot = self._published = self.take()
+        self._census.cover(_homes_to_count(snapshot))
+        if live.has_peers:
+            live.send_report(report_of(snapshot, assess(snapshot, snapshot.taken_at)))
         for observer in self._observers:
-            observer(self._published)
+            observer(snapshot)
 
     def close(self) -> None:
         """Tell the observers that the station is stopping. This does not read the core, which may have failed."""
@@ -145,15 +168,16 @@ class Sampler:
         """Return a snapshot. This neither opens a tick nor queries the database."""
         engine, handshakes = self._engine, self._listeners.handshakes
         core = engine.core.inspect()
-        totals, mail = core.totals(engine.wall()), self._mail.status()
+        now, wall = engine.clock.now(), engine.wall()
+        totals, mail = core.totals(wall), self._mail.status()
         counters = Counter(self._metrics.counters)
         counters.update({f"live_{outcome}": count for outcome, count in totals["live"].items()})
         return Snapshot(
-            taken_at=engine.clock.now(),
+            taken_at=now,
             station=self.identity,
             intake=self._intake(),
             faults=self._faults(totals),
-            peers=self._peers(totals, mail),
+            peers=self._peers(totals, mail, now),
             hosts=Hosts(self._registry.host_count(), len(engine.core.attached_channels), core.attaching),
             storage=self._storage(totals, mail),
             counters=tuple(counters.items()),
@@ -161,7 +185,17 @@ class Sampler:
             handshakes_failed=tuple((port, sum(each.failed.values())) for port, each in handshakes.items()),
             keys_refused=tuple({**dict.fromkeys(handshakes, 0), **self._listeners.zap.refused}.items()),
             commits=self._metrics.commit_histogram(),
+            wall=wall,
+            is_watched=self._is_watched(),
+            waiting=tuple(self._census.counts.items()),
+            has_just_discarded=now < self._discard_shown_until,
         )
+
+    def links(self) -> list[Json]:
+        """Return the `links` section of the station status, with each peer's own account of its health."""
+        now = self._engine.clock.now()
+        links = _link_states(self._engine)
+        return [{**link, "health": report_json(self._reports.current(link["slot"], now))} for link in links]
 
     def _intake(self) -> Intake:
         engine, core = self._engine, self._engine.core
@@ -202,21 +236,27 @@ class Sampler:
             stalled_streams=self._stalls.slots(self._engine.clock.now()),
         )
 
-    def _peers(self, totals: Json, mail: Json) -> tuple[Peer, ...]:
+    def _peers(self, totals: Json, mail: Json, now: int) -> tuple[Peer, ...]:
         is_heard = {peer["slot"]: peer["live"] for peer in totals["peers"]}
         streams = {stream["origin"]: stream for stream in totals["streams"]}
         pending = {queue["slot"]: queue["mails"] for queue in mail["waiting"]}
+        topology = self._engine.core.topology(now)
+        is_closed = self._engine.committer.state == CLOSED
         peers = []
-        for link in link_states(self._engine):
+        for link in _link_states(self._engine):
             slot, record = link["slot"], self._registry.record(link["id"])
             stream = streams.get(slot, {"known": 0, "stored": 0, "waiting": 0})
-            is_up = link["linked"] and (is_heard.get(slot, False) or self._engine.core.is_joining)
+            report = self._reports.current(slot, now)
+            # The core gets no input while the store is closed, so its deafness says nothing about the peer.
+            answers = report is not None if is_closed else is_heard.get(slot, False)
+            is_up = link["linked"] and (answers or self._engine.core.is_joining)
+            silence = f"it runs, but is not ready ({report.reason})" if report and report.reason else "no answer"
             peer = Peer(
                 id=link["id"],
                 slot=slot,
                 state=ACTIVE if record is None else record.state,
                 is_up=is_up,
-                problem="" if is_up else link["refusal"] or link["reason"] or "no answer",
+                problem="" if is_up else link["refusal"] or link["reason"] or silence,
                 silent_s=link["heard_s"],
                 round_trip_s=link["round_trip_s"],
                 clock_offset_s=link["skew_s"],
@@ -225,6 +265,8 @@ class Sampler:
                 waiting=stream["waiting"],
                 endpoint=link["endpoint"],
                 mail_pending=pending.get(slot, 0),
+                report=report,
+                lacking=topology.lag(slot),
             )
             peers.append(peer)
         return tuple(peers)
@@ -246,7 +288,16 @@ class Sampler:
         )
 
 
-def link_states(engine: Engine) -> list[Json]:
+def _homes_to_count(snapshot: Snapshot) -> tuple[int, ...]:
+    """Return the slots whose hosts the census must cover. A store that fails or is being filled would miscount."""
+    if snapshot.intake.store_failure is not None or snapshot.intake.is_joining:
+        return ()
+    if snapshot.is_watched:
+        return 0, snapshot.station.slot, *(peer.slot for peer in snapshot.peers)
+    return (snapshot.station.slot,) if any(peer.report and peer.report.wants_waiting for peer in snapshot.peers) else ()
+
+
+def _link_states(engine: Engine) -> list[Json]:
     """Return the state of the link to each peer, with its address, its last failure and its round trip."""
     peers = engine.peers
     links: list[Json] = peers.links.status(engine.clock.now())

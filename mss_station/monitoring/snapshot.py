@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from roamcast.middleware.model.health_frames import HealthReport, Waiting
 from roamcast.mss_station.system.histogram import Histogram
 
 Counts = tuple[tuple[str, int], ...]
@@ -81,6 +82,10 @@ class Peer:
     """Station mail that the peer has not acknowledged."""
     endpoint: str = ""
     """The address that this station dials."""
+    report: HealthReport | None = None
+    """What the peer says about itself; None if its last report is outdated."""
+    lacking: int | None = 0
+    """The log entries that are kept because the peer has not stored them; None if only its gateway knows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,3 +151,11 @@ class Snapshot:
     keys_refused: Counts
     """This and the two previous fields count by port."""
     commits: Histogram
+    wall: int = 0
+    """The UTC time in microseconds."""
+    is_watched: bool = False
+    """Whether somebody has the live page open."""
+    waiting: tuple[tuple[int, Waiting], ...] = ()
+    """`Census.counts`, which is empty unless a page of the group is open."""
+    has_just_discarded: bool = False
+    """Whether waiting messages were discarded in the last half hour."""

@@ -10,7 +10,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topics import TopicRegistry
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.host_scan import HostScan
-from roamcast.mss_station.monitoring.sampler import Sampler, link_states, or_none
+from roamcast.mss_station.monitoring.sampler import Sampler, or_none
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import Store
@@ -107,7 +107,7 @@ class StatusReport:
                 "memory_max": memory_limit(),
                 "measures_connections": can_measure_connections(),
             },
-            "links": link_states(self._engine),
+            "links": self._sampler.links(),
             "group": self._group(),
         }
 

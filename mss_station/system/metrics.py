@@ -9,7 +9,7 @@ import time
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, cast
 
 from roamcast.middleware.model.effects import Notice, Reject
 from roamcast.mss_station.system.histogram import Histogram
@@ -84,6 +84,8 @@ class Metrics:
         `grant` is the command that grants a right whose lack the notice reports. It is never shortened.
         """
         self.count(f"notice.{effect.event}")
+        if effect.event == "backlog-discarded":
+            self.count("messages_discarded", cast(int, effect.fields["messages"]))
         fields = " ".join(f"{key}={value}"[:FIELD_CHARS_MAX] for key, value in effect.fields.items())
         text, named = fields, effect.fields
         if grant is not None:

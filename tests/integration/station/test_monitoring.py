@@ -34,7 +34,7 @@ from tests.support.fetching import fetch
 from tests.support.tools import run_tool
 from tests.support.waiting import until
 from tests.unit.calls import counting_calls
-from tests.unit.mss_station.monitoring.snapshots import SOUTH, snapshot
+from tests.unit.mss_station.monitoring.snapshots import READY, SOUTH, snapshot
 
 pytestmark = pytest.mark.usefixtures("short_timers")
 
@@ -326,12 +326,13 @@ def test_the_page_follows_the_station(make_group: MakeGroup) -> None:
         page.on("request", lambda request: requested.append(request.url))
         page.goto(origin)
         verdict = page.get_by_role("status")
-        expect(verdict).to_contain_text("No peer station has answered")
+        expect(verdict).to_contain_text("No station within reach accepts messages")
+        expect(page.locator("#problems")).to_contain_text("no peer station has answered")
         expect(page.locator("#problems")).to_contain_text("no link to s2")
 
         group.start("s2")
         expect(page.locator("#verdict-title")).to_have_text("Ready")
-        expect(page.locator("#stations tr").nth(1)).to_contain_text("s2linked")
+        expect(page.locator("#links tr")).to_contain_text("s2linked")
         attach(group, credential).broadcast(1, b"hello")
         expect(page.locator("#attached .value")).to_have_text("1")
         expect(page.locator("#messages")).to_contain_text("Messages accepted since the start1")
@@ -341,13 +342,14 @@ def test_the_page_follows_the_station(make_group: MakeGroup) -> None:
         expect(page.locator("#data")).to_have_class("outdated")
 
         markup = "<img src=x onerror=alert(1)>" + "w" * 80
-        hostile = snapshot(peers=(replace(SOUTH, id=markup),), faults=Faults(upload=markup))
+        report = replace(READY, problems=((markup, markup),))
+        hostile = snapshot(peers=(replace(SOUTH, id=markup, report=report),), faults=Faults(upload=markup))
         with serving(f"tcp://127.0.0.1:{port}", int) as site:
             site.publish(hostile)
             expect(page.locator("#verdict-title")).to_have_text("Ready, with problems")
             site.publish(replace(hostile, taken_at=4 * SECOND, counters=(("messages_accepted", 6_000),)))
             expect(page.locator("#accepted .value")).to_have_text("1,500")
-            for part in ("#stations", "#problems"):
+            for part in ("#stations", "#links", "#problems"):
                 expect(page.locator(part)).to_contain_text(markup)
             assert page.locator("img").count() == 0
             assert page.locator("html").evaluate("html => html.scrollWidth <= html.clientWidth")

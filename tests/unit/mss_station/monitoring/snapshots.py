@@ -5,11 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from roamcast.middleware.model.health_frames import HealthReport
 from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
 from roamcast.mss_station.system.metrics import Metrics
 
-SOUTH = Peer("south", 2, "active", True, "", 0.4, 0.012, -0.002, 1, 0, 0, 0)
-SOUTH_DOWN = replace(SOUTH, is_up=False, problem="unreachable", silent_s=None, round_trip_s=None)
+READY = HealthReport("", "", (), (), 0, 0, 0, 0, False, False, None)
+SOUTH = Peer("south", 2, "active", True, "", 0.4, 0.012, -0.002, 1, 0, 0, 0, report=READY)
+SOUTH_DOWN = replace(SOUTH, is_up=False, problem="unreachable", silent_s=None, round_trip_s=None, report=None)
 
 
 def snapshot(**changes: Any) -> Snapshot:

@@ -1,0 +1,73 @@
+"""The count of waiting messages takes a bounded share of the loop, and none unless it is wanted."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from roamcast.middleware.model.health_frames import Waiting
+from roamcast.middleware.model.settings import MS
+from roamcast.mss_station.errors import StoreBusy
+from roamcast.mss_station.monitoring.census import SLICE, Census
+
+HOSTS = 10_000
+HOST_COST = 50
+
+
+class Fleet:
+    """An engine whose clock advances only while a host is examined. Even hosts are at slot 1, odd ones at slot 2."""
+
+    def __init__(self) -> None:
+        self.time = 0
+        self.has_open_tick = self.is_locked = False
+        self.clock = SimpleNamespace(now=lambda: self.time)
+        self.loop = self
+        status = SimpleNamespace(keeper_of=lambda host: 1 + host % 2, waiting_for=lambda absence: Waiting(1, 2, 9))
+        self.core = SimpleNamespace(
+            absences=lambda: SimpleNamespace(hosts=lambda: range(HOSTS)), inspect=lambda: status
+        )
+        self.census = Census(self, self)
+
+    def before_poll(self, callback) -> None:
+        self.advance = callback
+
+    def add_deadline(self, deadline) -> None:
+        self.deadline = deadline
+
+    def absence(self, host: int) -> SimpleNamespace:
+        if self.is_locked:
+            raise StoreBusy("locked")
+        self.time += HOST_COST
+        return SimpleNamespace(has_messages=lambda: True)
+
+    def iterate(self) -> int:
+        """Wait for the deadline, and return the time that the census then takes."""
+        began = self.time = max(self.time, self.deadline() or 0)
+        self.advance()
+        return self.time - began
+
+
+def test_a_count_takes_short_slices_and_a_tenth_of_the_time() -> None:
+    fleet, slices = Fleet(), []
+    fleet.census.cover([1])
+    while not fleet.census.counts:
+        slices.append(fleet.iterate())
+    assert fleet.census.counts == {1: Waiting(HOSTS // 2, HOSTS, 9)}
+    assert max(slices) <= SLICE + HOST_COST and 10 * sum(slices) <= fleet.time + 10 * MS
+
+
+def test_nothing_is_counted_unless_it_is_wanted_and_no_tick_is_open() -> None:
+    fleet = Fleet()
+    assert fleet.deadline() is None and not fleet.iterate()
+    fleet.census.cover([1])
+    fleet.has_open_tick = True
+    assert fleet.deadline() is None and not fleet.iterate()
+
+
+def test_a_count_that_cannot_be_renewed_is_forgotten() -> None:
+    fleet = Fleet()
+    fleet.census.cover([2])
+    while not fleet.census.counts:
+        fleet.iterate()
+    fleet.is_locked = True
+    fleet.iterate()
+    assert not fleet.census.counts
