@@ -14,10 +14,14 @@ class Waiting:
     """Counted once for each recipient."""
     oldest: int = 0
     """The UTC time of the oldest one in microseconds; 0 if there is none."""
+    is_partial: bool = False
+    """Whether some of the hosts have yet to be counted."""
 
     def __add__(self, other: Waiting) -> Waiting:
         oldest = min(filter(None, (self.oldest, other.oldest)), default=0)
-        return Waiting(self.hosts + other.hosts, self.messages + other.messages, oldest)
+        return Waiting(
+            self.hosts + other.hosts, self.messages + other.messages, oldest, self.is_partial or other.is_partial
+        )
 
 
 @dataclass(slots=True, frozen=True)

@@ -14,16 +14,16 @@ from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.places import Places
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
-from roamcast.middleware.model.health_frames import Waiting
 from roamcast.middleware.model.rows import PRESENCE, has_expired
+from roamcast.middleware.state.queues import FIRST_PAGE
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import backlog_size, pending_entries, subs_after
+from roamcast.middleware.state.stream import PendingEntry, backlog_size, pending_entries, subs_after
 from roamcast.middleware.station.absence import Absence
 
 ISOLATED = "this station is isolated: no peer stores a second copy of its messages"
-READ_PER_HOST = 32
-"""The most waiting messages of a host that are read to count them."""
+READ_PER_HOST = FIRST_PAGE
+"""The most waiting messages of a host that are read to count them. They take one query for each queue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,10 +101,11 @@ class CoreStatus:
         """Return the slot of the host's last station, or of that station's successor; 0 if it is lost."""
         return self.station.view.successor_of(self.home_of(number))
 
-    def waiting_for(self, absence: Absence) -> Waiting:
-        """Count the messages of an absent host that has some. The cost does not depend on their number.
+    def waiting_for(self, absence: Absence) -> tuple[int, PendingEntry] | None:
+        """Return the number of an absent host's messages and the first one; None if it has none.
 
-        Beyond `READ_PER_HOST`, the count comes from the sizes of queues, and includes messages that have expired.
+        The cost does not depend on their number. From `READ_PER_HOST` on, the count comes from the sizes of queues, and
+        includes messages that have expired.
 
         Raises:
             StoreNotCommitted: The driver cannot read the backlog.
@@ -114,15 +115,24 @@ class CoreStatus:
         spooled = ((each.position, each.item) for each in record.spool if each.position > acknowledged)
         pending = chain(spooled, pending_entries(station, record, acknowledged, with_presence=False))
         first = list(islice(takewhile(lambda each: each[0] <= upto, pending), READ_PER_HOST))
-        unexpired = [message for _, message in first if not has_expired(message.expires, station.wall)]
-        count = len(unexpired)
-        if len(first) == READ_PER_HOST:
-            after = min(upto, max(first[0][0], table.first_logged) - 1)
-            topics = (topic for topic in subs_after(station, record, upto) if topic < PRESENCE)
-            count = backlog_size(station, record)[0] + table.pending_count(record.host_id.number, after, upto)
-            count += sum(table.topic_count(topic, after, upto) for topic in topics)
-        oldest = next((table.find(each.slot, each.n) for each in unexpired or [each for _, each in first[-1:]]), None)
-        return Waiting(1, count, record.away_since if oldest is None else oldest.hlc)
+        unexpired = [each for each in first if not has_expired(each[1].expires, station.wall)]
+        if len(first) < READ_PER_HOST:
+            return (len(unexpired), unexpired[0]) if unexpired else None
+        if not (unexpired or absence.has_messages()):
+            return None
+        after = min(upto, max(first[0][0], table.first_logged) - 1)
+        topics = (topic for topic in subs_after(station, record, upto) if topic < PRESENCE)
+        count = backlog_size(station, record)[0] + table.pending_count(record.host_id.number, after, upto)
+        return count + sum(table.topic_count(topic, after, upto) for topic in topics), (unexpired or first[-1:])[0]
+
+    def time_of(self, pending: PendingEntry) -> int:
+        """Return the UTC time at which a station has accepted a waiting message; 0 if only a spool has it.
+
+        Raises:
+            StoreNotCommitted: The driver cannot read the backlog.
+        """
+        row = self.station.table.find(pending[1].slot, pending[1].n)
+        return 0 if row is None else row.hlc
 
     def host_numbers(self) -> list[int]:
         """Return the numbers of the hosts that have a state, a custody record or an attachment, in ascending order."""

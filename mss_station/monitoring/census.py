@@ -7,6 +7,7 @@ slices with pauses. Times are monotonic microseconds.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import Final
 
 from roamcast.middleware.model.health_frames import Waiting
@@ -29,7 +30,7 @@ class Census:
         self._engine = engine
         self._waiting = waiting
         self.counts: dict[int, Waiting] = {}
-        """The last complete count, by the slot of the hosts' last station. The hosts of lost stations are under 0."""
+        """The last count, by the slot of the hosts' last station, or 0 if that is lost. Only the first is partial."""
         self._homes: Collection[int] = ()
         self._steps: Iterator[None] | None = None
         self._due = 0
@@ -60,11 +61,20 @@ class Census:
         self._steps, self._due = None, now() + REST
 
     def _count(self) -> Iterator[None]:
-        counts = dict.fromkeys(self._homes, Waiting())
+        counts = dict.fromkeys(self._homes, Waiting(is_partial=True))
+        if counts.keys() - self.counts.keys():
+            self.counts = counts
+        earliest: dict[int, int] = {}  # by slot, the lowest log position whose time has been looked up
         for host in self._engine.core.absences().hosts():
             yield
             core = self._engine.core.inspect()
             home = core.keeper_of(host)
-            if home in counts and (absence := self._waiting.absence(host)) is not None and absence.has_messages():
-                counts[home] += core.waiting_for(absence)
-        self.counts = counts
+            absence = self._waiting.absence(host) if home in counts else None
+            if absence is None or (found := core.waiting_for(absence)) is None:
+                continue
+            messages, first = found
+            oldest = core.time_of(first) if home not in earliest or first[0] < earliest[home] else 0
+            if oldest:
+                earliest[home] = first[0]
+            counts[home] += Waiting(1, messages, oldest)
+        self.counts = {home: replace(count, is_partial=False) for home, count in counts.items()}

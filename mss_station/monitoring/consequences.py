@@ -97,14 +97,14 @@ ADVICE: Final[dict[str, Advice]] = {
     Reason.CATCHING_UP: Advice(
         "Catching up", "Some hosts wait until the station has fetched the changes that it missed.", (ASK_STATUS,)
     ),
-    Reason.LOG_STALLED: Advice("Stalled delivery log", SENDERS_WAIT, (CHECK_SPACE, CHECK_LOGS)),
+    Reason.LOG_STALLED: Advice("Stalled delivery log", SENDERS_WAIT, (CHECK_SPACE, CHECK_LOGS), STANDS_ASIDE),
     Reason.DISK_LOW: Advice(
         "Disk nearly full",
         f"{SENDERS_WAIT} They can still read the messages that wait for them.",
         (CHECK_SPACE, Step("If waiting messages fill it, see whose they are:", "mss-station status DIR")),
         STANDS_ASIDE,
     ),
-    Reason.BACKPRESSURE: Advice("Senders held back", SENDERS_WAIT, (ASK_STATUS,)),
+    Reason.BACKPRESSURE: Advice("Senders held back", SENDERS_WAIT, (ASK_STATUS,), USE_OTHERS),
     Reason.UNCONFIRMED: Advice(
         "Unconfirmed membership", "The station admits no hosts until every station knows it.", (START_PEERS,)
     ),

@@ -199,7 +199,7 @@ class _Group:
             return None
         total = sum(counts.values(), Waiting())
         age_s = max(0, self._snapshot.wall - total.oldest) / SECOND if total.oldest else None
-        return {"hosts": total.hosts, "messages": total.messages, "oldest_s": age_s}
+        return {"hosts": total.hosts, "messages": total.messages, "oldest_s": age_s, "is_partial": total.is_partial}
 
 
 def _names(stations: Iterable[_Station]) -> str:

@@ -168,12 +168,16 @@ function showFacts(id, facts) {
 
 function waitingFacts(waiting, { intake }) {
   const cannotCount = intake.store_failure !== null || intake.is_joining;
-  if (waiting === null) return { "Waiting for absent hosts": cannotCount ? "unknown" : "counting" };
+  if (waiting === null || (waiting.is_partial && !waiting.hosts)) {
+    return { "Waiting for absent hosts": cannotCount ? "unknown" : "counting" };
+  }
   if (!waiting.hosts) return { "Waiting for absent hosts": "none" };
+  const bound = waiting.is_partial ? "at least " : "";
+  const names = ["To name them:", command("mss-station hosts waiting DIR")];
   return {
-    "Waiting for absent hosts": counted(waiting.messages, "message"),
-    "Hosts that they wait for": [whole(waiting.hosts), "To name them:", command("mss-station hosts waiting DIR")],
-    "Age of the oldest": duration(waiting.oldest_s),
+    "Waiting for absent hosts": bound + counted(waiting.messages, "message"),
+    "Hosts that they wait for": [bound + whole(waiting.hosts), ...names],
+    "Age of the oldest": bound + duration(waiting.oldest_s),
   };
 }
 

@@ -112,7 +112,7 @@ _FRAME_BYTES = integer(0, limits.PEER_FRAME_BYTES_MAX)
 _CODE = sentence(limits.CODE_BYTES_MAX)
 _TEXT = sentence(limits.TEXT_BYTES_MAX)
 _PROBLEMS = array(group(_CODE, _TEXT), limits.PROBLEMS_MAX)
-_WAITING = optional(record(Waiting, NATURAL, NATURAL, NATURAL))
+_WAITING = optional(record(Waiting, NATURAL, NATURAL, NATURAL, FLAG))
 
 
 PEER: Final[LinkSchema[frames.StationFrame]] = LinkSchema(

@@ -101,7 +101,7 @@ def test_messages_for_hosts_are_counted_until_they_are_discarded(tmp_path: Path,
         group.agent("robert", "s2").close()
         group.watch(page, "s1")
         expect(fact(page, "Waiting for absent hosts")).to_have_text("none")
-        for count, more in ((5, 5), (45, 40)):
+        for count, more in ((3, 3), (5, 2), (45, 40)):
             for receipt in [group.ada.send("robert", "hello") for _ in range(more)]:
                 stored(receipt)
             expect(fact(page, "Waiting for absent hosts")).to_have_text(f"{count} messages")

@@ -21,7 +21,9 @@ class Fleet:
         self.has_open_tick = self.is_locked = False
         self.clock = SimpleNamespace(now=lambda: self.time)
         self.loop = self
-        status = SimpleNamespace(keeper_of=lambda host: 1 + host % 2, waiting_for=lambda absence: Waiting(1, 2, 9))
+        status = SimpleNamespace(
+            keeper_of=lambda host: 1 + host % 2, waiting_for=lambda absence: (2, (7, None)), time_of=lambda first: 9
+        )
         self.core = SimpleNamespace(
             absences=lambda: SimpleNamespace(hosts=lambda: range(HOSTS)), inspect=lambda: status
         )
@@ -33,11 +35,11 @@ class Fleet:
     def add_deadline(self, deadline) -> None:
         self.deadline = deadline
 
-    def absence(self, host: int) -> SimpleNamespace:
+    def absence(self, host: int) -> int:
         if self.is_locked:
             raise StoreBusy("locked")
         self.time += HOST_COST
-        return SimpleNamespace(has_messages=lambda: True)
+        return host
 
     def iterate(self) -> int:
         """Wait for the deadline, and return the time that the census then takes."""
@@ -49,10 +51,14 @@ class Fleet:
 def test_a_count_takes_short_slices_and_a_tenth_of_the_time() -> None:
     fleet, slices = Fleet(), []
     fleet.census.cover([1])
-    while not fleet.census.counts:
+    slices.append(fleet.iterate())
+    assert fleet.census.counts[1].hosts
+    while fleet.census.counts[1].is_partial:
         slices.append(fleet.iterate())
     assert fleet.census.counts == {1: Waiting(HOSTS // 2, HOSTS, 9)}
     assert max(slices) <= SLICE + HOST_COST and 10 * sum(slices) <= fleet.time + 10 * MS
+    fleet.iterate()
+    assert not fleet.census.counts[1].is_partial, "the result stays during the next count"
 
 
 def test_nothing_is_counted_unless_it_is_wanted_and_no_tick_is_open() -> None:
@@ -66,8 +72,8 @@ def test_nothing_is_counted_unless_it_is_wanted_and_no_tick_is_open() -> None:
 def test_a_count_that_cannot_be_renewed_is_forgotten() -> None:
     fleet = Fleet()
     fleet.census.cover([2])
-    while not fleet.census.counts:
-        fleet.iterate()
+    fleet.iterate()
+    assert fleet.census.counts
     fleet.is_locked = True
     fleet.iterate()
     assert not fleet.census.counts

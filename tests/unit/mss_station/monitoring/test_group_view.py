@@ -99,7 +99,13 @@ def test_each_host_is_counted_once_and_preferably_by_its_own_station() -> None:
         "wall": 10 * SECOND,
     }
     there = Waiting(2, 5, 6 * SECOND)
-    assert view(south(waiting=there), **here)["waiting"] == {"hosts": 3, "messages": 6, "oldest_s": 4}
+    assert view(south(waiting=there), **here)["waiting"] == {
+        "hosts": 3,
+        "messages": 6,
+        "oldest_s": 4,
+        "is_partial": False,
+    }
     for peer in (SOUTH, SOUTH_DOWN, south(waiting=there, reason="disk_low")):
-        assert view(peer, **here)["waiting"] == {"hosts": 2, "messages": 3, "oldest_s": 3}
+        assert view(peer, **here)["waiting"] == {"hosts": 2, "messages": 3, "oldest_s": 3, "is_partial": False}
     assert view(south(waiting=there))["waiting"] is None
+    assert view(south(waiting=Waiting(is_partial=True)), **here)["waiting"]["is_partial"]
