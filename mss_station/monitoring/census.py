@@ -34,14 +34,18 @@ class Census:
         self._homes: Collection[int] = ()
         self._steps: Iterator[None] | None = None
         self._due = 0
-        engine.loop.before_poll(self._advance)
-        engine.loop.add_deadline(self._next_deadline)
+        self._is_in_loop = False
+        """Whether the loop calls this object. A station whose pages nobody opens is spared that in every tick."""
 
     def cover(self, homes: Collection[int]) -> None:
         """Count the hosts of the slots `homes` from the next count on. Without any, stop and forget the result."""
         self._homes = homes
         if not homes:
             self.counts, self._steps = {}, None
+        elif not self._is_in_loop:
+            self._is_in_loop = True
+            self._engine.loop.before_poll(self._advance)
+            self._engine.loop.add_deadline(self._next_deadline)
 
     def _next_deadline(self) -> int | None:
         return self._due if self._homes and not self._engine.has_open_tick else None

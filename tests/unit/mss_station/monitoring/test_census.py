@@ -63,6 +63,10 @@ def test_a_count_takes_short_slices_and_a_tenth_of_the_time() -> None:
 
 def test_nothing_is_counted_unless_it_is_wanted_and_no_tick_is_open() -> None:
     fleet = Fleet()
+    fleet.census.cover([])
+    assert not hasattr(fleet, "advance"), "the loop has not even a callback"
+    fleet.census.cover([1])
+    fleet.census.cover([])
     assert fleet.deadline() is None and not fleet.iterate()
     fleet.census.cover([1])
     fleet.has_open_tick = True
