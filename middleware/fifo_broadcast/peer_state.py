@@ -294,6 +294,8 @@ class PeerState:
         Under a steady load that may never be nothing. To wait for the entries of one moment, pass the `earlier` result
         again until the result is empty.
         """
+        if self.known == self.accepted.claims[self.own]:
+            return {}
         closed, origins = self.view_exchange.view.closed, self.table.origins
         found: dict[int, int] = {}
         for peer in self.peers:

@@ -121,6 +121,12 @@ ADVICE: Final[dict[str, Advice]] = {
         (Step("On {stations}, synchronise the clock. The station needs no restart.", "timedatectl set-ntp true"),),
         STANDS_ASIDE,
     ),
+    Reason.STANDS_ASIDE: Advice(
+        "Duties given up",
+        "The station sends its hosts to a fitter one. Nothing is lost.",
+        (AWAIT_RECOVERY,),
+        STANDS_ASIDE,
+    ),
     ProblemKind.PEER_DOWN: Advice(
         "Broken link",
         "Messages between the two ends are late or wait, and live messages are dropped. No confirmed message is lost.",

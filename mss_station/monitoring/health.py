@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring.snapshot import Peer, Snapshot
 from roamcast.mss_station.system.control import ControlConnection, Json, NotRunning
@@ -47,6 +48,7 @@ class Reason(StrEnum):
     UNCONFIRMED = "unconfirmed"
     NO_SECOND_COPY = "no_second_copy"
     CLOCK_WRONG = "clock_wrong"
+    STANDS_ASIDE = "stands_aside"
 
 
 class ProblemKind(StrEnum):
@@ -150,6 +152,10 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     needs_peer = intake.copies > 1 and snapshot.peers and not intake.may_keep_one_copy
     if intake.is_isolated or (needs_peer and not any(peer.is_up for peer in snapshot.peers)):
         yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
+    if intake.aside_for is Ailment.SLOW_DISK and snapshot.faults.slow_sync_s is not None:
+        yield Reason.STANDS_ASIDE, "the disk is much slower than a peer's, so hosts use other stations; check the disk"
+    elif intake.aside_for:
+        yield Reason.STANDS_ASIDE, "the station has recovered, and serves again once it has caught up and stayed well"
 
 
 def link_problem(peer: Peer) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.health_frames import HealthReport, Waiting
 from roamcast.mss_station.system.histogram import Histogram
 
@@ -50,6 +51,8 @@ class Intake:
     is_confirmed: bool = True
     """Whether every station has confirmed this one as a member."""
     is_isolated: bool = False
+    aside_for: Ailment = Ailment.NONE
+    """The last ailment for which the station has left its duties to its peers, until it takes them back."""
     copies: int = 1
     may_keep_one_copy: bool = False
     """Whether this is a station of a pair that goes on with one copy while its peer is down."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 import shutil
 import sqlite3
 import sys
@@ -296,7 +297,7 @@ def tell(home: Path, ailment: str, volume: Path | None = None) -> dict[str, floa
             began = time.monotonic()
             seconds = dict(zip(DUTIES, pool.map(timed, DUTIES), strict=True))
         story.recovery(s3)
-        assert s3.output().count("stands-aside:") <= 2, s3.output()
+        assert len(re.findall(r"stands-aside\b(?!-)", s3.output())) <= 2, "the station does not flap"
         return seconds
 
 
