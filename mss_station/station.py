@@ -44,6 +44,7 @@ from roamcast.mss_station.requests.status import StatusReport
 from roamcast.mss_station.runtime.bootstrap import (
     CurrentCore,
     LocalConfig,
+    begin_log_in_pages,
     group_setting,
     load_store,
     open_store,
@@ -67,6 +68,7 @@ from roamcast.mss_station.services.peer_list import PeerList
 from roamcast.mss_station.services.reconciler import Reconciler
 from roamcast.mss_station.services.reinstater import Reinstater
 from roamcast.mss_station.services.restatements import RestatementWriter
+from roamcast.mss_station.services.snapshot_log import SnapshotLogWriter
 from roamcast.mss_station.services.sponsor import Sponsor
 from roamcast.mss_station.services.subscription_sources import SubscriptionSources
 from roamcast.mss_station.services.superseded import SupersededEnrolments
@@ -224,6 +226,8 @@ class Station:
             if not self._await_upgrade():
                 return
             engine = self._engine = self._assemble(stack)
+            if engine is None:
+                return
             damage.unmark(self._path)
             self._mailbox.open(engine.loop.wake)
             self.ready.set()
@@ -303,11 +307,13 @@ class Station:
 
     # ---- assembly ----
 
-    def _assemble(self, stack: ExitStack) -> Engine:
-        """Build the station bottom-up. `stack` closes the parts in reverse order."""
+    def _assemble(self, stack: ExitStack) -> Engine | None:
+        """Build the station bottom-up, or return None if stopped early. `stack` closes the parts in reverse order."""
         own = self._local.config.info
         with long_lived():
             state = self._load_state(stack)
+        if state is None:
+            return None
         loop = stack.enter_context(closing(EventLoop(self._clock)))
         mail = MailService(
             own=own,
@@ -365,8 +371,8 @@ class Station:
             except BadEndpoint as error:  # an edited station.toml may hold addresses that `init` rejects
                 _log.warning("bad_address: %s = %r in station.toml should be %s", key, endpoint, error)
 
-    def _load_state(self, stack: ExitStack) -> _State:
-        """Open the store, the replicated configuration, the core and the delivery log."""
+    def _load_state(self, stack: ExitStack) -> _State | None:
+        """Open the store, the replicated configuration, the core and the delivery log, unless stopped meanwhile."""
         config, signer, metrics = self._local.config, self._local.signer, self._metrics
         own = config.info
         opened = stack.enter_context(open_store(self._path, config))
@@ -396,6 +402,8 @@ class Station:
             is_uploaded=None if uploader is None else uploader.has,
         )
         stack.callback(_close_log, log, store)
+        if not begin_log_in_pages(log, opened, own.slot, lambda: self._stopping):
+            return None
         if uploader is not None:
             uploader.start()
             stack.callback(uploader.stop)
@@ -521,6 +529,7 @@ class Station:
         engine.every_second(HeadPublisher(own=own, log=log, put=engine.put_config, metrics=metrics).publish)
         if uploader is not None:
             loop.every_second(lambda: uploader.poll(log.head and log.head[0]))
+        SnapshotLogWriter(engine=engine, current=state.current, store=state.store, log=log)
         RestatementWriter(engine=engine, log=log, mail=mail)
 
         membership = MembershipService(own=own, registry=registry, engine=engine, metrics=metrics)

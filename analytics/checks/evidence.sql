@@ -69,6 +69,9 @@ FROM {{ ref('position_gaps') }} g
 JOIN {{ ref('orders') }} low ON low.station = g.station AND low.position = g.low
 JOIN {{ ref('orders') }} high ON high.station = g.station AND high.position = g.high
 JOIN beginnings b ON b.station = g.station
+{% if any('long_beginnings') %}
+ANTI JOIN {{ ref('long_beginnings') }} l ON l.station = g.station AND g.low <= l.reach
+{% endif %}
 WHERE low.seg <> 1 OR low.wall <> b.wall
 
 -- check order_short if not floor

@@ -181,11 +181,17 @@ SELECT slot, min(n) AS lowest, max(n) AS highest, count(*) AS known, min(if(has_
 FROM {{ ref('entries') }}
 GROUP BY slot
 
+-- table long_beginnings if any('beginning_events')
+-- One row for each station that has begun its log in pages, with the last position that these are known to cover. A
+-- shorter beginning, and any beginning of a release up to 0.6.0, has the same time in all its events instead.
+SELECT station, max(position) AS reach FROM {{ ref('beginning_events') }} GROUP BY station
+
 -- table station_progress
 -- One row for each station and origin, with the highest unsettled entry of that origin that the station has ordered.
 -- The log of a station that joined begins with its backlog, which lacks the entries that nobody needed. That part does
 -- not show how far the station had come, so it is left out, and `highest` may be null. A later segment of a station
 -- that earlier nights know is no such beginning, although the settled entries leave holes in it too.
+{% set is_initial = 'coalesce(position <= reach, placed_at = began)' if any('long_beginnings') else 'placed_at = began' %}
 WITH beginnings AS (
     {% if floor %}
     SELECT station, min_by(wall, position) AS began FROM {{ ref('order_events') }}
@@ -194,9 +200,10 @@ WITH beginnings AS (
     SELECT station, min_by(placed_at, position) AS began FROM {{ ref('placements') }} GROUP BY station
     {% endif %}),
 origins AS (
-    SELECT station, slot, max(n) AS highest, max(if(placed_at = began, NULL, n)) AS highest_later,
-        count(if(placed_at = began, 1, NULL)) AS initial, max(if(placed_at = began, position, NULL)) AS initial_end
+    SELECT station, slot, max(n) AS highest, max(if({{ is_initial }}, NULL, n)) AS highest_later,
+        count(if({{ is_initial }}, 1, NULL)) AS initial, max(if({{ is_initial }}, position, NULL)) AS initial_end
     FROM {{ ref('placements') }} LEFT JOIN beginnings USING (station)
+    {% if any('long_beginnings') %}LEFT JOIN {{ ref('long_beginnings') }} USING (station){% endif %}
     GROUP BY station, slot)
 SELECT station, slot, if(max(initial_end) OVER whole > sum(initial) OVER whole, highest_later, highest) AS highest
 FROM origins

@@ -73,6 +73,7 @@ BOUNDS = {
     "topic": _topic,
     "last": _position,
     "alone": _small,
+    "more": _small,
     "life": _n,
     "wiped": _epoch,
     "ended": _small,

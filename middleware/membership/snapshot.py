@@ -51,8 +51,6 @@ STAMP_BYTES = 12
 HOST_BYTES = 600
 """An upper bound of the encoded size of a `HostEntry`."""
 RETRY = SECOND
-HEADERS_KEPT = 50_000
-"""The most log entries whose headers a joining station keeps in memory."""
 
 
 class Sponsor:
@@ -171,9 +169,6 @@ class JoiningStation:
         self.station = station
         self.rows = station.queues.entries
         """The number of log entries received so far."""
-        self.headers: list[Row] = []
-        """The first of them, without payloads. The new delivery log lists all entries, and reading them back from the
-        store would prolong the pause after the last part."""
         self.ended: set[int] = set()
         """The slots of the stations that the configuration shows as removed."""
         self._due = 0
@@ -189,6 +184,9 @@ class JoiningStation:
     def run_timers(self) -> None:
         """Request the next part if that is due, from another station if the sponsor has been removed."""
         station = self.station
+        if self._is_complete:  # the driver may keep this core while it logs the snapshot, which must not change
+            self._due = station.now + RETRY
+            return
         if station.view.sponsor in self.ended:
             others = [slot for _, slot, _, _ in station.stations if slot not in (station.own, *self.ended)]
             if others:
@@ -202,7 +200,6 @@ class JoiningStation:
         station = self.station
         self._request = SnapshotReq(0)
         self.rows = 0
-        self.headers = []
         self._due = station.now
         station.view = replace(station.view, sponsor=sponsor)
         station.persist(station.queues.clear(), PutView(station.view))
@@ -225,9 +222,6 @@ class JoiningStation:
             return  # a late duplicate
         self._request = part.following
         self._is_complete = part.complete
-        if len(self.headers) == self.rows:  # otherwise one is missing, because of the limit or a restart
-            fitting = part.rows[: HEADERS_KEPT - self.rows]
-            self.headers += [replace(row, item=None, position=position) for position, _, _, row in fitting]
         self.rows += len(part.rows)
         writes: list[Write] = [station.queues.append(part.rows)] if part.rows else []
         writes += [*map(PutDuplicate, part.duplicates), *map(PutHost, part.hosts), *map(PutHostState, part.host_states)]

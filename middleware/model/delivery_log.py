@@ -26,6 +26,9 @@ INTS = "ints"
 
 ORDER = "order"
 """A log entry received its position."""
+BEGINNING = "beginning"
+"""The `ORDER` events up to `position` list entries that the station had before its log began. Unless `more`, they are
+all. A log whose beginning is short lacks this event, and gives all those events the same time instead."""
 SESSION = "session"
 """A session began."""
 ACK = "ack"
@@ -212,6 +215,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     LOSSY: {"slot": INT},
     BODY_LOST: {"slot": INT, "n": INT},
     RETIRED: {"slot": INT},
+    BEGINNING: {"position": INT, "more": INT},
     INHERITED: {
         "host": INT,
         "incarnation": WORD,

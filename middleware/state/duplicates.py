@@ -30,7 +30,7 @@ class Duplicates:
     def __iter__(self) -> Iterator[Duplicate]:
         return iter(self._by_id.values())
 
-    def __contains__(self, message: MessageId) -> bool:
+    def __contains__(self, message: object) -> bool:
         return message in self._by_id
 
     def add(self, duplicate: Duplicate) -> None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container
 
 from roamcast.middleware.model.delivery_log import (
     ACK,
     BEFORE,
+    BEGINNING,
     DUPLICATE,
     ENDED,
     ENROLLED,
@@ -17,6 +18,7 @@ from roamcast.middleware.model.delivery_log import (
     ORDER,
     SESSION,
     SUBSCRIBED,
+    Logged,
 )
 from roamcast.middleware.model.host_state import HostProgress, HostState
 from roamcast.middleware.model.rows import MessageId, Row, entry
@@ -27,28 +29,21 @@ from roamcast.middleware.state.stream import base_of, subs_after
 BACKLOG_PAGE = 1_000
 
 
-def log_order(station: StationState, row: Row) -> None:
-    """Log the position of a delivered entry. Only the entry's origin logs its vector timestamp."""
-    stamp = [number for pair in row.stamp for number in pair] if row.slot == station.own else ()
-    station.log(
-        ORDER,
-        row.position,
-        row.slot,
-        row.n,
-        row.kind,
-        row.host,
-        row.incarnation,
-        row.number,
-        row.hlc,
-        *row.sender_cursor,
-        row.addressee,
-        row.size,
-        stamp,
-    )
-    if station.duplicates and row.id in station.duplicates:
-        station.log(DUPLICATE, row.position, row.slot, row.n)
+def order_events(row: Row, own: int, duplicates: Container[MessageId]) -> list[Logged]:
+    """Return the events for the position of a delivered entry. Only the entry's origin logs its vector timestamp."""
+    stamp = [number for pair in row.stamp for number in pair] if row.slot == own else ()
+    sender = (row.host, row.incarnation, row.number, row.hlc, *row.sender_cursor)
+    events = [Logged(ORDER, (row.position, row.slot, row.n, row.kind, *sender, row.addressee, row.size, stamp))]
+    if duplicates and row.id in duplicates:
+        events.append(Logged(DUPLICATE, (row.position, row.slot, row.n)))
     if row.expires:
-        station.log(EXPIRY, row.slot, row.n, row.expires)
+        events.append(Logged(EXPIRY, (row.slot, row.n, row.expires)))
+    return events
+
+
+def log_order(station: StationState, row: Row) -> None:
+    """Log the position of a delivered entry."""
+    station.out += order_events(row, station.own, station.duplicates)
 
 
 def log_enrolled(station: StationState, record: Record) -> None:
@@ -96,23 +91,21 @@ def log_ended(station: StationState, record: Record, topic: int, sub: MessageId,
     station.log(ENDED, *record.host_id, topic, *sub, record.session_epoch, acked, last)
 
 
-def begin_log(station: StationState, first_entries: Sequence[Row] = ()) -> None:
+def begin_log(station: StationState, after: int = 0) -> None:
     """Start a new delivery log with the entries that have a position and the current state of every host.
 
-    `first_entries` are the oldest entries of the backlog, as far as the caller has them. The others are read.
+    A driver that has logged the entries up to a position itself, in pages, passes that position as `after`.
     """
-    for first in first_entries:
-        log_order(station, first)
-    after = (first_entries[-1].position or 0) if first_entries else 0
-    while page := station.queues.backlog.following(after, BACKLOG_PAGE):
-        after = page[-1].position
+    last = after
+    while page := station.queues.backlog.following(last, BACKLOG_PAGE):
+        last = page[-1].position
         for backlog_entry in page:
-            if backlog_entry.position < station.table.first_logged:
-                log_order(station, backlog_entry.row)
-    for position in range(station.table.first_logged, station.table.last_position + 1):
-        row = station.table.row_at(position)
-        if row is not None:
+            log_order(station, backlog_entry.row)
+    for position in range(max(last + 1, station.table.first_logged), station.table.last_position + 1):
+        if (row := station.table.row_at(position)) is not None:
             log_order(station, row)
+    if after:
+        station.log(BEGINNING, station.table.last_position, False)
     for record in station.all_records():
         for topic, sub in sorted(subs_after(station, record, 0).items()):
             station.log(SUBSCRIBED, *record.host_id, topic, sub.slot, sub.n)

@@ -584,13 +584,9 @@ class StationCore:
         """Add the driver's own writes, such as invitations, to the effects of this tick."""
         self.station.persist(*writes)
 
-    def begin_log(self, snapshot_headers: Sequence[Row] = ()) -> None:
-        """Emit the first events of a new delivery log: the entries ordered so far and each host's position.
-
-        Args:
-            snapshot_headers: From the core that has just completed the join, to save reading them.
-        """
-        begin_log(self.station, snapshot_headers)
+    def begin_log(self, after: int = 0) -> None:
+        """Emit the first events of a new delivery log: the entries ordered after position `after`, and each host."""
+        begin_log(self.station, after)
 
     # ---- membership commands ----
 
@@ -817,16 +813,6 @@ class StationCore:
     def snapshot_rows(self) -> int:
         """The number of log entries that a joining station has fetched; 0 for a member."""
         return 0 if self.joining_station is None else self.joining_station.rows
-
-    def take_snapshot_headers(self) -> Sequence[Row]:
-        """Remove and return the first of those entries, without their payloads, for `begin_log`.
-
-        The joining core may never be collected, so it must not keep them.
-        """
-        if self.joining_station is None:
-            return ()
-        headers, self.joining_station.headers = self.joining_station.headers, []
-        return headers
 
     @property
     def reserved_slots(self) -> Mapping[int, int]:

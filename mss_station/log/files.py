@@ -92,7 +92,7 @@ def resume(directory: Path, highest_stored: int) -> Resumed:
     path = segment_path(directory, last)
     data = path.read_bytes()
     try:
-        segment = read_segment(data)
+        segment = read_segment(data, keeps_events=False)
     except CutHeader:  # the header is incomplete, so the segment has no events
         path.unlink()
         return resume(directory, highest_stored)

@@ -197,7 +197,7 @@ def _copy(system: Any, folder: str, path: Path, sizes: Mapping[str, int]) -> tup
 def _is_genuine(info: StationInfo, seq: int, public_keys: Sequence[bytes], data: bytes) -> bool:
     """Return whether `data` is the station's segment `seq`: intact, closed and signed."""
     try:
-        segment = read_segment(data, SignedBy(public_keys))
+        segment = read_segment(data, SignedBy(public_keys), keeps_events=False)
     except DecodeError:
         return False
     header = segment.header

@@ -100,7 +100,7 @@ def _read(directory: Path, seq: int, verify: Verify, is_last: bool) -> Segment:
         if len(again) <= len(data):
             break
         data = again
-    return read_segment(data, verify)
+    return read_segment(data, verify, keeps_events=False)
 
 
 def _missing(seq: int) -> SegmentReport:

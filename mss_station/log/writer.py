@@ -4,6 +4,8 @@ A tick's events are kept in memory and written to the store's log tail, in the t
 or after `BLOCK_EVENTS` events, they are appended to the segment file as one block and synced. The next transaction
 then drops them from the tail. After any crash, the log therefore agrees with the store.
 
+While the log's beginning is incomplete (beginning.py), the tail keeps the last page, which shows how far it has come.
+
 If a block cannot be written, its events stay in memory and in the tail, and an alarm is logged. Events about live
 messages bypass the tail, and a block with only such events is not synced.
 """
@@ -20,6 +22,7 @@ from typing import Any, Final
 
 from roamcast.middleware.model.delivery_log import (
     ACK,
+    BEGINNING,
     HANDOFF,
     HOST,
     LIVE_EVENTS,
@@ -44,7 +47,7 @@ from roamcast.transport.durable_files import sync_file
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.segment.format import STATION, SegmentHeader, key_id
 from roamcast.transport.segment.rows import Packed, numbered, pack
-from roamcast.transport.segment.tail import decode_tail, encode_tail, find_gap
+from roamcast.transport.segment.tail import TailPart, decode_tail, encode_tail, find_gap
 from roamcast.transport.segment.writer import SegmentEncoder
 
 BLOCK_EVENTS: Final = 1_024
@@ -104,11 +107,13 @@ class DeliveryLog:
         (directory / FOLDER).mkdir(mode=0o700, exist_ok=True)
         head = heads().get(own.slot)
         published = head.seq if head is not None and head.generation == own.generation else 0
-        found, unwritten, renumbered = _recover(directory, tail, published)
+        parts = _decode(directory, tail)
+        found, unwritten, renumbered = _recover(directory, parts, published)
         if found.note:
             metrics.notice(Notice("alarm", "log_incomplete", {"text": found.note}))
-        self.is_new = found.seq == 1 and found.encoder is None and not tail
-        """Whether nothing was ever logged in this directory."""
+        is_new = found.seq == 1 and found.encoder is None and not tail
+        self.begun_to = 0 if is_new else _begun_to([event for part in parts for event in part.events], None)
+        """The last position that the log's beginning lists, or 0; None once the beginning is complete."""
 
         # The current segment.
         self._seq = found.seq
@@ -143,6 +148,11 @@ class DeliveryLog:
         self._retry_at = 0
         self._prune_at = 0
 
+    @property
+    def is_new(self) -> bool:
+        """Whether nothing was ever logged in this directory."""
+        return self.begun_to == 0
+
     # ---- ticks ----
 
     def stage(self, effects: Sequence[Effect], commits: bool, name_of: NameOf = lambda number: None) -> list[TailWrite]:
@@ -174,7 +184,7 @@ class DeliveryLog:
                     if name is not None:
                         waiting.append(pack(HOST, written + len(waiting), wall, (host, name)))
                 waiting.append(pack(event, written + len(waiting), wall, values))
-        if not commits or (self._in_tail == len(waiting) and not self._drop):
+        if not commits or not self._is_tail_outdated:
             return []
         synced = self._synced if self._synced < self._written else None
         encoded = encode_tail(self._seq, self._written + self._in_tail, waiting[self._in_tail :], synced)
@@ -190,11 +200,17 @@ class DeliveryLog:
             self._named.clear()
         elif commits:
             self._renumbered = False
-            self.is_new = self.is_new and not self._waiting  # a joining station commits before it has any event
-            if self._in_tail < len(self._waiting) or self._drop:
+            if self._is_tail_outdated:
                 self._tail_id += 1
+                self._drop = 0
+            if self.begun_to is not None and self._waiting:  # a joining station commits before it has any event
+                self.begun_to = _begun_to(self._waiting[self._in_tail :], self.begun_to or None)
             self._in_tail = len(self._waiting)
-            self._drop = 0
+
+    @property
+    def _is_tail_outdated(self) -> bool:
+        """Whether the next transaction must write to the tail. Only another page replaces a page of the beginning."""
+        return self._in_tail < len(self._waiting) or bool(self._drop and not self.begun_to)
 
     @property
     def _written(self) -> int:
@@ -436,7 +452,23 @@ class DeliveryLog:
         }
 
 
-def _recover(directory: Path, tail: Sequence[PutTail], published: int) -> tuple[Resumed, list[Packed], bool]:
+def _begun_to(events: Sequence[Packed], otherwise: int | None) -> int | None:
+    """Return `DeliveryLog.begun_to` according to the last `BEGINNING` among `events`, or else `otherwise`."""
+    for layout, row, _ in reversed(events):
+        if layout.event == BEGINNING:
+            *_, position, more = layout.row.unpack(row)
+            return position if more else None
+    return otherwise
+
+
+def _decode(directory: Path, tail: Sequence[PutTail]) -> list[TailPart]:
+    try:
+        return [decode_tail(each.events) for each in tail]
+    except DecodeError as error:
+        raise damaged(directory / STORE_NAME, f"the tail of the delivery log: {error.reason}") from None
+
+
+def _recover(directory: Path, parts: Sequence[TailPart], published: int) -> tuple[Resumed, list[Packed], bool]:
     """Reconcile the segment files with the store's tail.
 
     Args:
@@ -446,10 +478,6 @@ def _recover(directory: Path, tail: Sequence[PutTail], published: int) -> tuple[
         The segment in which to continue, the events that no block holds, and whether those need other numbers than
         they have in the tail.
     """
-    try:
-        parts = [decode_tail(each.events) for each in tail]
-    except DecodeError as error:
-        raise damaged(directory / STORE_NAME, f"the tail of the delivery log: {error.reason}") from None
     found = resume(directory, max([published, *(part.segment - 1 for part in parts)]))
     written = found.encoder.events if found.encoder is not None else 0
     gap_end, synced = find_gap(parts, found.seq, written)

@@ -24,7 +24,14 @@ from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
 from roamcast.mss_station.errors import NotNow, StartNeeded
 from roamcast.mss_station.requests.changes import change_commands
-from roamcast.mss_station.runtime.bootstrap import OpenedStore, make_core, make_log, open_store, prime_core
+from roamcast.mss_station.runtime.bootstrap import (
+    OpenedStore,
+    begin_log_in_pages,
+    make_core,
+    make_log,
+    open_store,
+    prime_core,
+)
 from roamcast.mss_station.runtime.upgrade import check_may_migrate
 from roamcast.mss_station.store import StoreWrite
 from roamcast.mss_station.system import datadir
@@ -101,8 +108,13 @@ class StoppedStation:
     def _started_core(self) -> StationCore:
         self._check_may_enrol()
         if self._core is None:
-            opened = self._opened
-            core = self._core = make_core(opened.registry, self._config.info.slot, opened.image)
+            opened, log, slot = self._opened, self._log, self._config.info.slot
+            begin_log_in_pages(log, opened, slot)
+            if log.begun_to:
+                log.close_segment()
+            core = self._core = make_core(opened.registry, slot, opened.image)
+            if log.begun_to is not None:  # as after a restore: the events of this command must not be the log's first
+                core.begin_log(log.begun_to)
             core.begin(self._clock.now(), self._clock.wall())
             prime_core(opened.registry, core)
             core.set_linked()

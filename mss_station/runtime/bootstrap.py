@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,11 +15,12 @@ from roamcast.mss_station.config.registry import ConfigRegistry, Directory
 from roamcast.mss_station.config.settings import Plain
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.topic_updates import past_topics
-from roamcast.mss_station.errors import StoreFull
+from roamcast.mss_station.errors import StoreFull, StoreUnwritable
+from roamcast.mss_station.log.beginning import LogBeginning
 from roamcast.mss_station.log.heads import read_heads
 from roamcast.mss_station.log.writer import DeliveryLog
 from roamcast.mss_station.runtime.pauses import new_run_id
-from roamcast.mss_station.store import Durability, StationIdentity, Store
+from roamcast.mss_station.store import Durability, StationIdentity, Store, TailWrite
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
@@ -151,10 +152,40 @@ class CurrentCore:
         self._registry = registry
         self.slot = slot
         self.core = make_core(registry, slot, image)
+        self.is_kept = False
+        """Whether the core must stay, because its snapshot is complete but not yet in the delivery log."""
 
     def reload(self, image: DurableState) -> None:
-        """Replace the core by one built from `image`."""
-        self.core = make_core(self._registry, self.slot, image)
+        """Replace the core by one built from `image`, unless it `is_kept`."""
+        if not self.is_kept:
+            self.core = make_core(self._registry, self.slot, image)
+
+
+def begin_log_in_pages(
+    log: DeliveryLog, opened: OpenedStore, slot: int, is_stopping: Callable[[], bool] = lambda: False
+) -> bool:
+    """Write the pages that a log's beginning lacks, before a core is built. Return False if `is_stopping` ends that.
+
+    Raises:
+        StoreError: The store or the log cannot be written. The pages so far are kept.
+    """
+    view = opened.image.view
+    if log.begun_to is None or (view is not None and view.sponsor):
+        return True
+    names = {host.number: host.name for host in [*opened.registry.hosts(), *opened.registry.revoked()]}
+    beginning = LogBeginning(log, opened.image, slot, names.get)
+
+    def commit(writes: Sequence[TailWrite]) -> bool:
+        opened.store.commit(writes)
+        return True
+
+    while beginning.step(commit):
+        log.maintain(is_clock_trusted=lambda: False)
+        if (reason := log.stall_reason) is not None:
+            raise StoreUnwritable(f"{reason}; check the disk and the folder of the log, and try again")
+        if is_stopping():
+            return False
+    return True
 
 
 def make_log(

@@ -23,7 +23,6 @@ from roamcast.middleware.model.effects import Deliver, Effect, Persist, Renew
 from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.host_frames import Ack, Move, NoSession, UpFrame
 from roamcast.middleware.model.mail_frames import MailBatch
-from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.settings import MS, SECOND, Settings, earliest
 from roamcast.middleware.model.station_frames import Claims, DataBatch, PeerFrame, Snapshot
 from roamcast.middleware.model.writes import DurableState
@@ -682,6 +681,11 @@ class Engine:
 
     def _request_reload(self, effect: Renew) -> None:
         """Reload after this tick: the store has become that of an ordinary member."""
+        self._reload_requested = not self._current.is_kept
+
+    def renew_core(self) -> None:
+        """Rebuild the core from the store after the open or a new tick."""
+        self.open_tick()
         self._reload_requested = True
 
     def _reload(self, *, rolled_back: bool) -> None:
@@ -693,7 +697,6 @@ class Engine:
         self._move = Move(self.core.advertised_stations or self._move.stations)
         if self._primed:
             self._standing = self.core.standing
-        headers = () if rolled_back else self.core.take_snapshot_headers()
         self._discard(rolled_back=rolled_back)
         image = self._store.load(with_lan=rolled_back)  # otherwise the replicator keeps its state
         for participant in self._participants:  # first, because the new core reads the registry
@@ -702,7 +705,7 @@ class Engine:
             callback(image)
         with long_lived():
             self._current.reload(image)
-        self._begin_log(headers)
+        self._begin_log()
         self._budget = ItemBudget()
         self._primed = False
         self._reload_requested = False
@@ -724,9 +727,9 @@ class Engine:
     def _collect_cycles(self) -> None:
         self._pacer.step(is_loading=self._registry.catch_up.is_new or self.core.is_joining)
 
-    def _begin_log(self, snapshot_headers: Sequence[Row] = ()) -> None:
-        if self._log.is_new and not self.core.is_joining:
-            self.core.begin_log(snapshot_headers)
+    def _begin_log(self) -> None:
+        if self._log.begun_to is not None and not self.core.is_joining:
+            self.core.begin_log(self._log.begun_to)
 
     # ---- disk ----
 

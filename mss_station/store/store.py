@@ -41,6 +41,7 @@ from roamcast.mss_station.store.locks import Connection, OpenFiles
 from roamcast.mss_station.store.mail import load_mail, load_mail_lost
 from roamcast.mss_station.store.opening import STORE_NAME, Durability, StationIdentity
 from roamcast.mss_station.store.payloads import find_archived, find_payload
+from roamcast.mss_station.store.replicated import load_duplicates
 from roamcast.mss_station.store.reserve import Reserve, free_bytes
 from roamcast.mss_station.store.secure_deletion import SecureDeletion
 from roamcast.mss_station.store.snapshot import SnapshotWrite, steps, write_snapshot
@@ -156,6 +157,11 @@ class Store:
         state = load_state(self._connection, self._backlog, with_lan=with_lan, hosts=hosts)
         self._snapshot_hosts = hosts if state.view is not None and state.view.sponsor else None
         return state
+
+    def load_backlog(self) -> DurableState:
+        """Return a state with only the backlog and the duplicates, which does not grow with hosts. Raises as `load`."""
+        duplicates = self._guard.run(lambda: load_duplicates(self._connection))
+        return DurableState(backlog=self._backlog, duplicates=duplicates)
 
     def load_tail(self) -> list[PutTail]:
         """Return the delivery log events that may not be in a synced segment yet. Raises as `load`."""

@@ -56,13 +56,14 @@ def read_header(data: bytes) -> SegmentHeader:
     raise DecodeError(len(MAGIC), "the header is damaged")
 
 
-def read_segment(data: bytes, verify: Verify | None = None) -> Segment:
+def read_segment(data: bytes, verify: Verify | None = None, *, keeps_events: bool = True) -> Segment:
     """Read a segment. Damage after the header is reported in the result's `status`.
 
     Args:
         data: the content of the file.
         verify: checks the signature; None skips that. It must accept only keys of the station `header.id` (see
             `read_header`). With `verify`, a station's segment that names no key is FORGED.
+        keeps_events: if False, the events are only checked and counted, so that memory does not grow with them.
 
     Raises:
         DecodeError: there is no readable header. NewerSegment and CutHeader are special cases. No input raises any
@@ -77,7 +78,7 @@ def read_segment(data: bytes, verify: Verify | None = None) -> Segment:
             if start == len(MAGIC):
                 segment.end = chained(b"", data[start:end])
             elif type == DATA:
-                _add_data(segment, payload)
+                _add_data(segment, payload, keeps_events)
                 segment.end = chained(segment.end, data[start:end])
             elif type == TRAILER:
                 _add_trailer(segment, payload)
@@ -113,10 +114,11 @@ def _damaged(segment: Segment, reason: str) -> Segment:
     return segment
 
 
-def _add_data(segment: Segment, payload: bytes) -> None:
+def _add_data(segment: Segment, payload: bytes, keeps_events: bool) -> None:
     raw = inflate(payload, min(RAW_BYTES_MAX, SEGMENT_RAW_MAX - segment.raw_bytes))
     block, rows = decode_columns(raw, segment.events)
-    segment._data.append(block)
+    if keeps_events:
+        segment._data.append(block)
     segment.raw_bytes += len(raw)
     segment.events += rows
     segment.blocks += 1

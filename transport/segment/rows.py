@@ -104,6 +104,7 @@ CODES_OF_EVENTS: Final = (
     log.BODY_LOST,
     log.RETIRED,
     log.INHERITED,
+    log.BEGINNING,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

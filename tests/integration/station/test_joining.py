@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import shutil
 import sqlite3
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,12 +13,10 @@ import pytest
 
 from roamcast.middleware.model.host_frames import NoSession, Uack
 from roamcast.middleware.model.rows import Kind
-from roamcast.middleware.state.log_events import begin_log
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
 from roamcast.mss_station.store import STORE_NAME, loading
-from roamcast.mss_station.store.backlog import StoredBacklog
 from roamcast.mss_station.store.loaded_hosts import LoadedHosts
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import ask
@@ -102,28 +99,6 @@ def test_a_new_station_decodes_the_hosts_of_one_part_at_a_time(make_group, until
     second = group.start("s2")
     until(lambda: serving(second))
     assert max(steps) == 2
-
-
-def test_a_new_station_does_not_read_its_snapshot_back_to_begin_its_log(make_group, until, monkeypatch) -> None:
-    group = make_group(1)
-    ann, _ = group.enrol("ann"), group.enrol("bob")
-    group.start("s1")
-    host = group.host(ann, 1)
-    host.attach()
-    host.broadcast(1, b"waits for bob")
-    host.receive(Uack)
-    JoiningStation(group, "s2").join(invite(group)).done()
-    read, following = [], StoredBacklog.following
-
-    def recorded(backlog, after, limit):
-        page = following(backlog, after, limit)
-        read.extend(page if sys._getframe(1).f_code is begin_log.__code__ else ())
-        return page
-
-    monkeypatch.setattr(StoredBacklog, "following", recorded)
-    second = group.start("s2")
-    until(lambda: serving(second))
-    assert second.status()["backlog"]["entries"] and not read
 
 
 def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: MakeGroup, until: Until) -> None:

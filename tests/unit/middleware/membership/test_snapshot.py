@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from roamcast.middleware.model.delivery_log import ORDER, Logged
 from roamcast.middleware.model.host_frames import Msg, Welcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import Snapshot
@@ -118,31 +117,16 @@ def test_changes_during_the_transfer_are_included(sleepers, parts, restarts):
     assert kept(net) == 0
 
 
-@pytest.mark.parametrize("case", ["all", "limit", "restart", "another sponsor"])
-def test_a_new_log_begins_alike_from_the_kept_headers_and_from_the_store(sleepers, monkeypatch, case):
+def test_a_complete_snapshot_stays_although_its_sponsor_is_removed_before_the_core_is_rebuilt(sleepers):
     net = sleepers[0]
-    if case == "limit":
-        monkeypatch.setattr("roamcast.middleware.membership.snapshot.HEADERS_KEPT", 3)
     join_until(net, 3, 1)
-    if case == "restart":
-        net.restart(3)
     joining = net.cores[3]
-    if case == "another sponsor":
-        net.tick(3, lambda core: core.set_stations((("two", 2, "", b""),)))
-        net.lose_station(1)
-    net.lose = lambda source, target, frame: False
-    while net.view(3).sponsor:
-        net.run(SECOND // 10)
-    headers = joining.take_snapshot_headers()
-    assert not joining.take_snapshot_headers()
-
-    def orders(*first) -> list:
-        effects = net.tick(3, lambda core: core.begin_log(*first))
-        return [effect for effect in effects if isinstance(effect, Logged) and effect.event == ORDER]
-
-    assert orders(headers) == orders() != []
-    assert len(headers) == {"limit": 3, "restart": 0}.get(case, len(net.backlog(3)))
-    assert not any(row.item for row in headers)
+    finish(net, 3)
+    joining.begin(joining.station.now + SECOND, joining.station.wall + SECOND)
+    joining.set_stations((("two", 2, "", b""),))
+    joining.close_station(1, 0)
+    joining.expire()
+    assert joining.flush() == []
 
 
 def test_entries_that_the_sponsor_drops_during_the_transfer_are_dropped_at_the_new_station_too(sleepers):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -59,10 +60,10 @@ class LogRig:
         """Run a tick that logs these numbers."""
         writes = self.log.stage([Logged(CLOSED, (number, 0, 0)) for number in numbers], commits)
         if committed:
-            self._commit(writes)
+            self.commit(writes)
         self.log.end_tick(committed, commits)
 
-    def _commit(self, writes: list[TailWrite]) -> None:
+    def commit(self, writes: Sequence[TailWrite]) -> None:
         for write in writes:
             match write:
                 case DropTail(upto):

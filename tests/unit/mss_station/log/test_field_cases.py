@@ -46,7 +46,7 @@ def blocks(rig: LogRig, *numbers: int) -> None:
 
 def stop(rig: LogRig) -> None:
     """Close the log and commit its final tail writes, as a stopping station does."""
-    rig._commit(rig.log.close())
+    rig.commit(rig.log.close())
 
 
 def without_last(data: bytes, count: int) -> bytes:

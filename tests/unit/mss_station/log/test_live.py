@@ -27,7 +27,7 @@ class LiveLogRig(LogRig):
     def record(self, *events: Logged, commits: bool = False, committed: bool = True) -> None:
         writes = self.log.stage(events, commits, lambda number: "ann")
         if committed:
-            self._commit(writes)
+            self.commit(writes)
         self.log.end_tick(committed, commits)
 
     def logged(self) -> list[int]:

@@ -60,7 +60,7 @@ def test_a_stop_within_a_tick_logs_nothing_of_that_tick(rig: LogRig) -> None:
         writes = rig.log.stage([Logged(CLOSED, (number, 0, 0))], True)
         assert rig.log.close() == []
         if committed:
-            rig._commit(writes)
+            rig.commit(writes)
         rig.start()
         rig.log.close()
         assert rig.logged() == list(range(1, number + committed))
@@ -257,7 +257,7 @@ def test_a_segment_is_signed_by_the_key_that_it_names(rig: LogRig) -> None:
 def test_hosts_are_named_before_they_are_mentioned(rig: LogRig) -> None:
     for c in (1, 2):
         writes = rig.log.stage([Logged(ACK, (7, 1, 1, c, 1, 0, 0))], True, {7: "ann"}.get)
-        rig._commit(writes)
+        rig.commit(writes)
         rig.log.end_tick(True, True)
     rig.log.close()
     segment = read_segment(segment_path(rig.directory, 1).read_bytes())
