@@ -26,13 +26,13 @@ from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import PROFILES
+from roamcast.mss_station.config.replacements import id_stem
 from roamcast.mss_station.config.text import read_value
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ask_health
 from roamcast.mss_station.monitoring.server import HttpServer, Response, text_response
 from roamcast.mss_station.setup.directory_state import ABSENT
 from roamcast.mss_station.setup.join import NewStation
-from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.setup.peer_apis import PeerApis, peer_url
 from roamcast.mss_station.setup.startup import Startup, StationPlan
 from roamcast.mss_station.system.files import STATION_FILE, check_station, read_log_format

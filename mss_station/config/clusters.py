@@ -6,11 +6,12 @@ status shows a fault until the news arrives.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.cluster_syntax import Clusters, read_clusters
+from roamcast.mss_station.config.replacements import newest_ids
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.errors import SchemaError
 
@@ -18,15 +19,17 @@ from roamcast.mss_station.errors import SchemaError
 class ClusterRegistry:
     """The layout for the setting `clusters`, computed lazily because station records arrive one by one.
 
-    A station that has left the group keeps its slot, so naming it is harmless. A station without a record is omitted.
-    If that makes the layout invalid, the group is flat until the record arrives or the setting changes.
+    A station that has left the group keeps its place until it is replaced (replacements.py). A station without a record
+    is omitted. If that makes the layout invalid, the group is flat until the record arrives or the setting changes.
 
     Args:
         slot_of: Returns the slot for a station id, or None if the station is unknown.
+        members: Returns the records of all current and former stations, by slot.
     """
 
-    def __init__(self, slot_of: Callable[[str], int | None]) -> None:
+    def __init__(self, slot_of: Callable[[str], int | None], members: Callable[[], Sequence[StationRecord]]) -> None:
         self._slot_of = slot_of
+        self._members = members
         self._text = ""
         self._outdated = False
         self._clusters = Clusters()
@@ -66,7 +69,8 @@ class ClusterRegistry:
             return
         self._outdated = False
         self._clusters = clusters = read_clusters(self._text)
-        slots = {id: self._slot_of(id) for id in clusters.ids()}
+        newest = newest_ids({*clusters.ids()}, self._members())
+        slots = {id: self._slot_of(newest.get(id, id)) for id in clusters.ids()}
         names = {slot: id for id, slot in slots.items() if slot is not None}
         unknown = [id for id, slot in slots.items() if slot is None]
         self._faults = [f"settings/clusters names {id}, which this station does not know yet" for id in unknown]
@@ -76,11 +80,14 @@ class ClusterRegistry:
             self._faults.append(f"settings/clusters: {fault}; the group is flat until this is corrected")
 
 
-def check_members(text: str, record: Callable[[str], StationRecord | None]) -> None:
-    """Raise SchemaError if the setting names a station that is not a member. `record` looks up a station id."""
-    for id in read_clusters(text).ids():
-        known = record(id)
+def check_members(text: str, members: Sequence[StationRecord]) -> None:
+    """Raise SchemaError if an id in the setting stands for no member. `members` has all station records, by slot."""
+    ids = read_clusters(text).ids()
+    newest, records = newest_ids({*ids}, members), {record.id: record for record in members}
+    for id in ids:
+        known = records.get(newest.get(id, id))
         if known is None:
             raise SchemaError(f"clusters: there is no station {id!r}; `mss-station stations list` shows all")
         if known.state in schema.ENDED:
-            raise SchemaError(f"clusters: {id} is {known.state} and not a member; remove it from the setting")
+            name = "it" if known.id == id else id
+            raise SchemaError(f"clusters: {known.id} is {known.state} and not a member; remove {name} from the setting")

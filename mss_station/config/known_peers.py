@@ -25,6 +25,7 @@ def write_peers(directory: Path, peers: Iterable[StationInfo]) -> None:
 def read_peers(directory: Path) -> list[StationInfo] | None:
     """Return the list of peers, or None if it is missing or unreadable."""
     try:
-        return [StationInfo(**peer) for peer in json.loads((directory / PEERS_FILE).read_bytes())]
+        peers = [StationInfo(**peer) for peer in json.loads((directory / PEERS_FILE).read_bytes())]
+        return [replace(peer, replaces=tuple(peer.replaces)) for peer in peers]
     except OSError, ValueError, TypeError:
         return None

@@ -27,6 +27,7 @@ from roamcast.mss_station.config.holds import HoldChanged, held_number, read_hol
 from roamcast.mss_station.config.host_lists import senders_of
 from roamcast.mss_station.config.hosts import DeletedHosts, Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.name_index import NameIndex
+from roamcast.mss_station.config.replacements import replaced_ids
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
     FAILOVER,
@@ -202,7 +203,7 @@ class ConfigRegistry:
         """The numbers of the hosts whose records are closed. All snapshots of the topics share this set."""
         self._topics = Topics(former=former, closed=self._closed)
         self._topics_outdated = False
-        self.clusters = ClusterRegistry(self._slot_of)
+        self.clusters = ClusterRegistry(self._slot_of, self.members)
         self.holds: dict[int, int] = {}
         """The seconds of each hold, by host number."""
         self._values: dict[str, Plain] = {}
@@ -475,6 +476,7 @@ class ConfigRegistry:
         self._peers_by_key = {}
         self._former_by_key = {}
         own = self._own
+        ended = [record for record in self.members() if record.state in schema.ENDED]
         claims: dict[str, set[int | str]] = {id: {record.slot, *record.keys} for id, record in self._records.items()}
         claims[own.id] = claims.get(own.id, set()) | {own.slot, own.key}
         for id in sorted(claims):
@@ -488,7 +490,7 @@ class ConfigRegistry:
                 continue
             record = self._records[id]
             if record.state not in schema.ENDED:
-                peers.append(self._station_info(record))
+                peers.append(self._station_info(record, replaced_ids(record, ended)))
                 self._peers_by_key |= dict.fromkeys(record.keys, peers[-1])
             else:
                 self._former_by_key |= dict.fromkeys(record.keys, record)
@@ -496,7 +498,7 @@ class ConfigRegistry:
         self._shadowed = shadowed
         return tuple(sorted(peers, key=lambda peer: peer.slot))
 
-    def _station_info(self, record: StationRecord) -> StationInfo:
+    def _station_info(self, record: StationRecord, replaces: tuple[str, ...]) -> StationInfo:
         return StationInfo(
             id=record.id,
             slot=record.slot,
@@ -506,6 +508,7 @@ class ConfigRegistry:
             stations=record.stations,
             key=record.keys[0],
             signing_key=record.signing[0],
+            replaces=replaces,
         )
 
     def stations(self) -> list[StationInfo]:

@@ -480,7 +480,7 @@ SETTINGS: Final = {
             Kind.CLUSTERS,
             "Division of the stations into clusters. A station in several clusters is their gateway and forwards "
             "messages; a standby takes over while the gateway is silent. An unlisted station belongs to the first "
-            "cluster. See `mss-station plan`.",
+            "cluster, unless it replaces a listed one. See `mss-station plan`.",
             "",
         ),
         _core(

@@ -62,7 +62,7 @@ class Updates:
             parsed = schema.read_setting(key, value)
             check_settings(self._registry, {name: parsed})
             if name == "clusters":
-                check_members(str(parsed), self._registry.record)
+                check_members(str(parsed), self._registry.members())
         elif key.startswith(schema.HOSTS):
             self.hosts.check_record(schema.read_host(key, value))
         return self._put(key, value)

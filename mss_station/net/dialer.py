@@ -16,6 +16,7 @@ import zmq
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.peer_link.core import PROBE, RETRY_MAX
 from roamcast.middleware.peer_link.effects import Member, Seen
+from roamcast.mss_station.config.replacements import route_to
 from roamcast.mss_station.net.peers import Feed, PeerPort
 from roamcast.mss_station.system.files import StationInfo
 from roamcast.mss_station.system.loop import EventLoop
@@ -204,7 +205,7 @@ class Dialer:
         self._known.clear()
 
     def _endpoint(self, info: StationInfo) -> str:
-        return self._routes.get(info.id, info.stations)
+        return route_to(info, self._routes)
 
     def _is_current(self, peer: _Peer, info: StationInfo | None) -> bool:
         """Return whether the connection still matches `info`, the station in its slot."""

@@ -18,6 +18,7 @@ import zmq
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION, Link
 from roamcast.middleware.peer_link.core import is_from_older_release
+from roamcast.mss_station.config.replacements import route_to
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.net.peer_sender import write
 from roamcast.mss_station.system.files import StationConfig, StationInfo
@@ -76,7 +77,7 @@ class VersionProbe:
         self._config = config
         self._link = encode_peer(Link(LINK_VERSION, own.group, own.id, own.slot, own.generation, 0, 0, 0, 0, 0, 0))
         self._began_at = self._now = now
-        self._unresolved = {peer: AddressCycle(config.routes.get(peer.id, peer.stations)) for peer in peers}
+        self._unresolved = {peer: AddressCycle(route_to(peer, config.routes)) for peer in peers}
         self._questions: list[_Question] = []
 
     def is_answered(self, *, except_silent: bool = False) -> bool:

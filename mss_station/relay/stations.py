@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 import logging
-import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.replacements import id_stem, named_as, replaced_ids
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_entries
 from roamcast.mss_station.system.files import STATION_FILE
@@ -41,10 +41,11 @@ class Stations:
     def find(self, path: str) -> str | None:
         """Return the endpoint of the station whose id is the last segment of a URL's path.
 
-        A station that the operator has named also stands for its replacements, such as s2.2 for s2.
+        A station that the operator has named also stands for its replacements. Without their records, only the id
+        shows those, such as s2.2 for s2.
         """
         id = path.rpartition("/")[2]
-        return self.endpoints.get(id) or self._named.get(re.sub(r"\.\d+$", "", id))
+        return self.endpoints.get(id) or self._named.get(id_stem(id))
 
     def describe(self) -> str:
         """Return the list as one line."""
@@ -73,7 +74,12 @@ class Stations:
             with suppress(SchemaError):  # stations ignore such a record too
                 if entry.value is not None:
                     records.append(schema.read_station(key, entry.value))
-        return endpoints_of(records, own.name("id"), str(own.values.get("bind-hosts", ""))) | dict(self._named)
+        endpoints = endpoints_of(records, own.name("id"), str(own.values.get("bind-hosts", "")))
+        records.sort(key=lambda record: record.slot)
+        for record in records:
+            if (name := named_as(record.id, replaced_ids(record, records), self._named)) is not None:
+                endpoints[record.id] = self._named[name]
+        return endpoints | dict(self._named)
 
 
 def endpoints_of(records: Iterable[schema.StationRecord], own: str, bound: str) -> dict[str, str]:

@@ -17,9 +17,9 @@ from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import HOSTS_FILE, NEXT_FILE
+from roamcast.mss_station.config.replacements import id_stem
 from roamcast.mss_station.errors import StoreError, UsageError
 from roamcast.mss_station.setup.damage import check_owner, remember
-from roamcast.mss_station.setup.join_files import id_stem
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.store.copying import copy_store
 from roamcast.mss_station.system.files import CURVE_FILE, SIGNING_FILE, STATION_FILE, read_station

@@ -25,6 +25,7 @@ from roamcast.middleware.model.join_frames import Join, Joined, JoinRefused
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.keys import recover
+from roamcast.mss_station.config.replacements import next_id
 from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_group
@@ -34,7 +35,6 @@ from roamcast.mss_station.setup.join_files import (
     complete,
     finish,
     has_begun,
-    next_id,
     prepare,
     prepare_rejoin,
 )

@@ -28,6 +28,7 @@ from typing import Final
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.keys import NEXT_FILE, keep_host_keys, read_host_keys
+from roamcast.mss_station.config.replacements import next_id
 from roamcast.mss_station.errors import StoreUnusable
 from roamcast.mss_station.log.files import FOLDER
 from roamcast.mss_station.log.former import SET_ASIDE
@@ -61,6 +62,8 @@ STORE_FILES: Final = (f"{STORE_NAME}-wal", f"{STORE_NAME}-shm", STORE_NAME)
 
 ASIDE_FORMAT: Final = f"{SET_ASIDE}%Y%m%dT%H%M%SZ"
 ASIDE: Final = re.compile(r"store\.old-\d{8}T\d{6}Z")
+REPLACED_BY: Final = "replaced-by"
+"""The file in such a subdirectory with the generation of the new station. The time in the name may be wrong."""
 OWN_LINE: Final = r"(?m)^{}[ \t]*=.*$"
 
 
@@ -99,6 +102,15 @@ def old_store_folder(directory: Path) -> Path:
     """Return the folder for the old store: `directory`, unless an unfinished rejoin has begun to move it aside."""
     aside = directory / (_generation(directory, "")[1] if has_begun(directory) else "")
     return aside if aside.exists() else directory
+
+
+def predecessor_folder(directory: Path, own: StationInfo) -> Path | None:
+    """Return the folder with the store that the station `own` has replaced, if it still exists."""
+    for file in directory.glob(f"{SET_ASIDE}*/{REPLACED_BY}"):
+        with suppress(OSError, ValueError):
+            if int(file.read_bytes()) == own.generation:
+                return file.parent
+    return None
 
 
 def gather_old_store(directory: Path) -> Path:
@@ -190,17 +202,6 @@ def prepare_rejoin(directory: Path, id: str | None, wall: int, *, keep_signing_k
     )
 
 
-def next_id(id: str) -> str:
-    """Return the default id for rejoining: s2.2 for s2, and s2.3 for s2.2."""
-    stem, _, count = id.rpartition(".")
-    return f"{stem}.{int(count) + 1}" if stem and count.isdecimal() else f"{id}.2"
-
-
-def id_stem(id: str) -> str:
-    """Return the part of an id that `next_id` keeps: s2 for s2 and for s2.3."""
-    return next_id(id).rpartition(".")[0]
-
-
 def _key_directory(directory: Path, name: str) -> Path:
     """Return the directory that holds the new key file `name`, which may have been moved into place already."""
     fresh = directory / KEYS_FOLDER
@@ -241,6 +242,7 @@ def complete(
     )
     if joiner.aside:
         _set_aside(directory, directory / joiner.aside)
+        replace_file(directory / joiner.aside / REPLACED_BY, f"{joiner.generation}\n")
         _change_keys(directory)
     fill(info)
     config = _update_identity(directory, info) if joiner.aside else write_station(directory, info, binds)

@@ -21,6 +21,7 @@ from roamcast.mss_station.config import keys, schema, withdrawals
 from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.replacements import next_id
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StoreDamaged, StoreError, StoreIdentity, StoreUnusable, UsageError
 from roamcast.mss_station.log.former import REPLACED
@@ -192,10 +193,10 @@ def _repair(
         repair.give_up(directory, config.info, found, sponsors)
     else:  # the new station has been admitted already
         sponsors = read_peers(directory) or []
-    peers, has_token = [routed(config, peer) for peer in sponsors], choices.token is not None
+    has_token = choices.token is not None
     timeout_s = TIMEOUT_S if has_token and not choices.force else REACH_S + CONFIRM_S
     try:
-        new = _return_to_group(directory, peers, choices, wall, progress, timeout_s=timeout_s)
+        new = _return_to_group(directory, sponsors, choices, wall, progress, timeout_s=timeout_s)
     except NotAdmitted as error:
         raise repair.unfinished(directory, error, force=choices.force, has_token=has_token) from error
     return Recovered(new, False, repair.read_remains(directory, new))
@@ -218,7 +219,7 @@ def _return_to_group(
     refusal = None
     for peer in peers:
         try:
-            return rejoin(directory, own_token(old.keys, peer, wall).secret_text(), reach_s=REACH_S).info
+            return rejoin(directory, own_token(old.keys, routed(old, peer), wall).secret_text(), reach_s=REACH_S).info
         except SponsorSilent as error:
             progress(str(error))
         except KeyRefused:
@@ -255,7 +256,7 @@ def _continue_alone(
         raise UsageError(f"the id {choices.id} has been used in this group; choose another")
     id = choices.id or old.id
     while id in used:
-        id = join_files.next_id(id)
+        id = next_id(id)
     joiner = join_files.prepare_rejoin(directory, id, wall, keep_signing_key=True)
     fill = partial(_fill, directory, directory / joiner.aside, old, wall)
     return join_files.complete(directory, joiner, slot, old.group, fill).info

@@ -28,7 +28,7 @@ from roamcast.mss_station.config.known_peers import read_peers, write_peers
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.errors import DirectoryInUse, StoreError, StoreUnusable
 from roamcast.mss_station.log.files import FOLDER
-from roamcast.mss_station.log.former import SET_ASIDE, close_log
+from roamcast.mss_station.log.former import close_log
 from roamcast.mss_station.setup import damage, join_files
 from roamcast.mss_station.setup.join import JoinError, NotAdmitted
 from roamcast.mss_station.setup.roll_call import call_roll
@@ -182,7 +182,7 @@ def close_old_log(directory: Path, old: StationInfo) -> None:
 
 def read_remains(directory: Path, new: StationInfo) -> Remains | None:
     """Return the remains of the damaged station that `new` has replaced, unless `new` has run. Raises StoreError."""
-    folder = max(directory.glob(f"{SET_ASIDE}*/"), default=None)
+    folder = join_files.predecessor_folder(directory, new)
     if folder is None or not damage.is_marked(folder) or (directory / FOLDER).exists():
         return None
     members = read_part(directory, [schema.STATIONS]).members()

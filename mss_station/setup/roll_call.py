@@ -17,6 +17,7 @@ from typing import Final
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.known_peers import contacts_of
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.replacements import route_to
 from roamcast.mss_station.services.sponsor import TRIAL_GENERATION
 from roamcast.mss_station.setup.join import REPEAT_S, JoinError, KeyRefused, SponsorRefused, ask_sponsor, own_token
 from roamcast.mss_station.setup.join_files import PendingStation
@@ -84,7 +85,7 @@ def call_roll(config: StationConfig, contacts: Iterable[StationInfo], wall: int,
 
 def routed(config: StationConfig, peer: StationInfo) -> StationInfo:
     """Return `peer` with the address at which the station `config` reaches it."""
-    return replace(peer, stations=config.routes.get(peer.id, peer.stations))
+    return replace(peer, stations=route_to(peer, config.routes))
 
 
 def _ask(config: StationConfig, wall: int, reach_s: float, peer: StationInfo) -> _Answer:

@@ -22,6 +22,7 @@ from roamcast.middleware.model.writes import DurableState
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.profiles import Profile
+from roamcast.mss_station.config.replacements import id_stem, next_id
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.errors import DirectoryInUse, StationRetired, StoreError, StoreUnusable, UsageError
 from roamcast.mss_station.setup import damage, init, join_files
@@ -162,7 +163,7 @@ class Startup:
                 info = read_station(file.parent).info
             except Error, OSError:
                 continue
-            if (join_files.id_stem(info.id), info.group) == (self._own.id, self._own.group):
+            if (id_stem(info.id), info.group) == (self._own.id, self._own.group):
                 (directory / WAITING_FILE).unlink(missing_ok=True)
                 raise UsageError(
                     f"{directory} is not the directory of {self._own.id}: its station is in {file.parent}; "
@@ -195,7 +196,7 @@ class Startup:
             return None
         return (
             f"{info.id} is no longer a member of group {info.group}. To shrink the group, remove this container. To "
-            f"join again as {join_files.next_id(info.id)}, start it with an empty volume. Keep this volume until "
+            f"join again as {next_id(info.id)}, start it with an empty volume. Keep this volume until "
             "`mss-station stations list` at another station shows the removal as final"
         )
 
@@ -284,7 +285,7 @@ class Startup:
         """Return the content of station.toml. Raises UsageError if it is another station's."""
         config, station = read_station(self._directory), self._plan.station
         info = config.info
-        if (join_files.id_stem(info.id), info.group) != (station.id, self._plan.group):
+        if (id_stem(info.id), info.group) != (station.id, self._plan.group):
             raise UsageError(
                 f"{self._directory} holds station {info.id} of group {info.group}, not {station.id} of group "
                 f"{self._plan.group}; mount the right volume, or correct --id and --group"

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from roamcast.mss_station.config.replacements import next_id
 from roamcast.mss_station.config.schema import ENDED
 from roamcast.mss_station.setup.directory_state import DirectoryState
-from roamcast.mss_station.setup.join_files import next_id
 
 
 @dataclass(frozen=True, slots=True)

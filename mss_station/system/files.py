@@ -107,7 +107,7 @@ STATION_TOML_KEYS: Final = (
         "table",
         "empty",
         'Lines of the form `ID = "ADDRESS"`: the address at which this station reaches that peer, instead of the '
-        "advertised one. Quote an id that contains a dot.",
+        "advertised one. An id also stands for its replacements. Quote an id that contains a dot.",
     ),
     TomlKey(
         "log.upload",
@@ -154,6 +154,8 @@ class StationInfo:
     """CURVE public key, Z85."""
     signing_key: str
     """Ed25519 public key, hexadecimal."""
+    replaces: tuple[str, ...] = ()
+    """For a peer: the ids of the stations that it replaces, newest first."""
 
 
 @dataclass(frozen=True, slots=True)

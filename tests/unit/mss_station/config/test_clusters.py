@@ -113,14 +113,14 @@ def test_the_longest_text_fits_into_an_entry() -> None:
 def test_non_members_are_refused() -> None:
     registry = registry_of(*(station(id, slot) for id, slot in (("mast", 2), ("dome", 4), ("pier", 5))))
     with pytest.raises(SchemaError, match="there is no station 'hill'; `mss-station stations list` shows all"):
-        check_members(TWO, registry.record)
+        check_members(TWO, registry.members())
     registry.apply(station("hill", 3))
-    check_members(TWO, registry.record)
-    check_members("", registry.record)
+    check_members(TWO, registry.members())
+    check_members("", registry.members())
     for state in ("retired", "lost"):
         registry.apply(station("pier", 5, state))
         with pytest.raises(SchemaError, match=f"pier is {state} and not a member; remove it from the setting"):
-            check_members(TWO, registry.record)
+            check_members(TWO, registry.members())
 
 
 # ---- the registry ----

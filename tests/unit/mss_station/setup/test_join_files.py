@@ -11,6 +11,7 @@ import pytest
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import keys
+from roamcast.mss_station.config.replacements import next_id
 from roamcast.mss_station.config.schema import StationRecord
 from roamcast.mss_station.setup import join_files
 from roamcast.mss_station.setup.join_files import (
@@ -19,7 +20,6 @@ from roamcast.mss_station.setup.join_files import (
     complete,
     finish,
     has_begun,
-    next_id,
     prepare,
     prepare_rejoin,
 )
@@ -165,7 +165,7 @@ def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig)
     assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == joiner.key
 
 
-STEPS = 16
+STEPS = 17
 
 
 @pytest.mark.parametrize("nth", range(1, STEPS + 1))
