@@ -175,7 +175,9 @@ class PeerState:
         """Return whether `station` leaves its duties to others. A far station repeats that, but may not revoke it."""
         if station == self.own:
             return self.fitness.is_aside
-        at, report = self.reports.get(station, (0, FIT))
+        if station not in self.reports:  # a repaired gateway has its role while it only fetches its snapshot
+            return station in self.view_exchange.view.joining
+        at, report = self.reports[station]
         return report.is_aside and (station not in self.place.far or now - at < self.settings.down_after)
 
     def is_on_duty(self, station: int, now: int) -> bool:

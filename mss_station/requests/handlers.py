@@ -209,7 +209,7 @@ class CommandHandlers:
                 reason += f"; missing: {', '.join(peer.id for peer in self._registry.stations())}; try again later"
             is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
             raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
-        if core.standing.cause:
+        if core.standing.cause and not core.is_isolated:  # the quorum's refusal names the missing stations
             raise NotNow("no host can be enrolled now: this station stands aside for a fitter one; use another station")
         self._catching_up.check_caught_up(unanswered)
         return core

@@ -123,6 +123,7 @@ class ClusterStationNode(LiveStationNode):
             self.sends["directly"] += 1
             shared = layout.group(layout.of(self.slot)[0], layout.of(slot)[0])
             aside = [peer for peer, (_, report) in fifo.reports.items() if report.is_aside]
+            aside += fifo.view_exchange.view.joining - fifo.reports.keys()
             for gateway in (i for i in shared if i in living and i not in aside):
                 if self._is_reported_down(gateway, slot) or gateway in fifo.disconnected:
                     break

@@ -247,8 +247,9 @@ def test_only_the_hosts_that_were_absent_all_the_time_are_erased(tmp_path, monke
         s2.admin.hosts.rekey("rekeyed")
         group.enrol("new", "s1")
         for station, name in ((s1, "unused"), (s2, "gone")):
-            assert run_erase(station, "--dry-run").stdout == f"{name}\n"
-        report = json.loads(until(lambda: run_erase(s1, "--json").stdout, "the clock of s1 has settled"))
+            listed = until(lambda station=station: run_erase(station, "--dry-run").stdout, "its clock has settled")
+            assert listed == f"{name}\n"
+        report = json.loads(until(lambda: run_erase(s1, "--json").stdout, "s1 has caught up"))
         assert report == {"erased": ["unused"], "dry_run": False, "elsewhere": ["s2"], "single_copy": False}
         assert [run_erase(s2).stdout for _ in range(2)] == ["gone\n", ""]
         group.sync()

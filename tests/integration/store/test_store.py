@@ -36,6 +36,11 @@ def closed_for_uplinks(bench: Bench, station: str) -> bool:
     return status is not None and "disk" in str(status).lower() and "full" in str(status).lower()
 
 
+def has_moved(bench: Bench, host: str) -> bool:
+    status = bench.status(host)
+    return status["state"] == "open" and status["station"] != "s1"
+
+
 def test_full_disk_and_resume(make_bench: Callable[..., Bench], small_disk: Path) -> None:
     bench = make_bench()
     station = bench.station("s1")
@@ -54,7 +59,7 @@ def test_full_disk_and_resume(make_bench: Callable[..., Bench], small_disk: Path
             pass
     bench.send("a", 150, size=64 << 10)
     until(lambda: closed_for_uplinks(bench, "s1"), "s1 reports a full disk")
-    until(lambda: bench.status("a")["waiting"], "a receives WAIT")
+    until(lambda: has_moved(bench, "a"), "a goes on at another station")
     assert station.running
     bench.run_for(3)
     station.kill()
@@ -67,7 +72,7 @@ def test_full_disk_and_resume(make_bench: Callable[..., Bench], small_disk: Path
 
 
 def test_writes_refused_and_resume(make_bench: Callable[..., Bench]) -> None:
-    """While no file may grow, the station makes hosts wait. It resumes when it can write again."""
+    """While no file may grow, the station sends its hosts away. It resumes when it can write again."""
     bench = make_bench()
     bench.hosts({"a": "s1", "b": "s2"})
     station = bench.station("s1")
@@ -75,7 +80,8 @@ def test_writes_refused_and_resume(make_bench: Callable[..., Bench]) -> None:
     largest = max(file.stat().st_size for file in station.directory.iterdir() if "-wal" in file.name)
     resource.prlimit(station.process.pid, resource.RLIMIT_FSIZE, (largest, resource.RLIM_INFINITY))
     bench.send("a", 200, size=32 << 10)
-    until(lambda: bench.status("a")["waiting"], "a receives WAIT")
+    until(lambda: has_moved(bench, "a"), "a goes on at another station")
+    bench.wait_stored("a")
     status = station.status()
     assert status is not None and station.running
     bench.run_for(1)

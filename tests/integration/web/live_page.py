@@ -8,7 +8,7 @@ import resource
 import shutil
 import sqlite3
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -19,6 +19,7 @@ from examples.support.cluster import Cluster
 from examples.support.ports import free_port
 from roamcast.middleware.model.settings import MIB
 from tests.support import incoming_links, machine_faults
+from tests.support.small_volume import fill
 from tests.support.waiting import until
 
 PATIENCE_MS = 60_000
@@ -65,10 +66,7 @@ def _await_failed_store(group: WatchedGroup) -> None:
 @contextmanager
 def full_disk(group: WatchedGroup) -> Iterator[None]:
     assert group.volume is not None and shutil.disk_usage(group.volume).total <= 256 * MIB
-    ballast = group.volume / "ballast"
-    with suppress(OSError), ballast.open("wb", buffering=0) as file:
-        while file.write(bytes(MIB)):
-            pass
+    ballast = fill(group.volume)
     _await_failed_store(group)
     yield
     ballast.unlink()

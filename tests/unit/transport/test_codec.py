@@ -76,6 +76,7 @@ def test_trailing_bytes_are_refused(decode: Any, data: bytes, frame: Any) -> Non
 def test_elements_of_a_newer_minor_version_are_skipped(decode: Any, data: bytes, frame: Any) -> None:
     plain = loads(data)
     defaults = {"properties": None} | {field.name: field.default for field in fields(frame)}
+    defaults["fitness"] = [0, 0, False]
     plain += [defaults[name] for name in layout_of(data).names[len(plain) - 1 :]]
     for extra in ([7], [None, "new", b"x" * 900, -1, True, [1, [2, [3, [4]]]], 0, 1 << 63]):
         assert decode(dumps(plain + extra)) == frame

@@ -259,3 +259,12 @@ def test_a_peer_publishes_the_hosts_of_a_station_that_stands_aside_as_offline(ne
     net.lose = entries(of=1)
     net.tick(1, lambda core: core.set_can_store(False))
     net.wait_for(lambda: net.disks[2].last[PRESENCE | bob.number].is_offline, within=15 * SECOND)
+
+
+def test_a_gateway_that_only_fetches_its_snapshot_leads_nowhere():
+    net = Group(1, 2)
+    net.tick(1, lambda core: core.set_layout(Layout(((1, 3), (1, 2, 3)), frozenset({1}))))
+    net.tick(1, lambda core: core.add_station(3))
+    fifo = net.cores[1].station.fifo
+    fifo.hear(3, net.now)  # its sponsor gets its requests
+    assert fifo.leader((3, 1), net.now) == 1
