@@ -168,17 +168,23 @@ def look_up[T](path: Path, read: Callable[[], T]) -> T:
 
 def await_catch_up(path: Path) -> None:
     """Wait while the station in `path` is catching up. Raises as `look_up`."""
+    try:
+        once_started(path, lambda: _ask(path, {"command": "caught up"}, COPY_WAIT_S))
+    except StationStarting:
+        raise
+    except Error:  # it is stopped or stuck, so its store is the only evidence
+        pass
+
+
+def once_started[T](path: Path, request: Callable[[], T]) -> T:
+    """Return the result of `request`. Repeat it while the station in `path` is starting, up to `START_WAIT_S`."""
     pauses = _start_pauses(path)
     while True:
         try:
-            _ask(path, {"command": "caught up"}, COPY_WAIT_S)
+            return request()
         except StationStarting:
-            if next(pauses, False):
-                continue
-            raise
-        except Error:  # it is stopped or stuck, so its store is the only evidence
-            pass
-        return
+            if not next(pauses, False):
+                raise
 
 
 def across_restart[T](path: Path, change: Callable[[], T]) -> T:

@@ -8,6 +8,7 @@ from pathlib import Path
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.errors import UsageError
+from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.services.invitations import VALID_MAX
 from roamcast.mss_station.system.control import NotRunning, ask
 from roamcast.mss_station.system.markers import how_to_start
@@ -34,9 +35,7 @@ def issue_invitation(path: Path, valid: str, option: str) -> Invitation:
     if lifetime is None or not 60 * SECOND <= lifetime <= VALID_MAX:
         raise UsageError(f"{option} must be a duration from 1min to 7d (90min, 2h), not {valid!r}")
     try:
-        answer = ask(path, {"command": "invite", "valid": lifetime})
+        answer = check_answer(ask(path, {"command": "invite", "valid": lifetime}))
     except NotRunning as error:
         raise Error(f"{error}; {how_to_start(path)}") from None
-    if not answer["ok"]:
-        raise Error(answer["error"])
     return Invitation(answer["token"], answer["until"])

@@ -301,6 +301,9 @@ def sync(options: argparse.Namespace) -> str:
 
 def declare_fresh(options: argparse.Namespace) -> str:
     """Make a running station accept configuration changes without waiting for an up-to-date peer."""
+    from roamcast.mss_station.system.launch import await_launch  # the other commands here do not need it
+
+    await_launch(options.dir)
     try:
         was_stale = Admin(options.dir).config.declare_fresh()
     except NotRunning as error:

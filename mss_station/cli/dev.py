@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import fcntl
 import importlib.util
 import os
 import shlex
@@ -27,6 +28,7 @@ from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.setup import development, development_backend
 from roamcast.mss_station.station import Station
 from roamcast.mss_station.system.files import read_station
+from roamcast.mss_station.system.markers import DEVELOPMENT_MARKER
 from roamcast.mss_station.system.ports import loopback_endpoint
 from roamcast.transport.errors import CannotBind
 from roamcast.transport.limits import PORT_MAX
@@ -249,9 +251,11 @@ def _run_with_backend(
         warn([AFTER_BRIDGE])
 
     def on_ready(api: str) -> None:
+        marker.close()
         _announce(dev_text.describe_backend(directory, options.enrol, options.http, relay, api, tables))
 
-    with closing(Backend(options, relay, database)) as backend:
+    with (directory / DEVELOPMENT_MARKER).open("rb") as marker, closing(Backend(options, relay, database)) as backend:
+        fcntl.flock(marker, fcntl.LOCK_SH)  # `health --wait` waits for its release
         return run.run(options, lambda station: backend.start(station, signals, on_ready))
 
 

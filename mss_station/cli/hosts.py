@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.batch import NewHost
 from roamcast.mss_station.admin.host_list import read_host_list
@@ -22,8 +23,10 @@ from roamcast.mss_station.cli.changes import admin_for_change, reports_interrupt
 from roamcast.mss_station.cli.output import ExitCode, format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config.profiles import TRUSTED
+from roamcast.mss_station.config.stored import read_group, read_incomplete_warning
 from roamcast.mss_station.config.topic_schema import some_names, split_names
 from roamcast.mss_station.errors import InvalidHosts, UsageError
+from roamcast.mss_station.system.launch import await_launch
 from roamcast.transport.plain_text import printable
 from roamcast.transport.plurals import counted
 from roamcast.transport.values import read_count, read_duration
@@ -251,8 +254,16 @@ def enrol(options: argparse.Namespace) -> str:
 @reports_interrupt
 def rekey(options: argparse.Namespace) -> str:
     """Replace the key of a host."""
+    _await_first_start(options.dir)
     enrolment = Admin(options.dir).hosts.rekey(options.name, out=_out(options), public_key=options.public_key)
     return _report(options, enrolment, f"host {options.name} has a new key, and its old one is shut out")
+
+
+def _await_first_start(path: Path) -> None:
+    """Wait for a station that may just have been launched, if its store lacks the hosts, as it does after `join`."""
+    with suppress(Error):  # the command reports a wrong directory
+        if read_incomplete_warning(path) is not None:
+            await_launch(path)
 
 
 def _out(options: argparse.Namespace) -> Path | None:
@@ -287,6 +298,8 @@ def enrol_many(options: argparse.Namespace) -> str:
     if options.out == STANDARD_STREAM:
         raise UsageError("--out must be a folder, because each host gets a file of its own")
     hosts = Admin(options.dir).hosts
+    if read_group(options.dir)[1].stations():  # a station with peers enrols only while it runs
+        await_launch(options.dir)
     with closing(_Progress()) as progress:
         rows = _read_list(options.file)
         result = hosts.enrol_many(rows, options.out, skip_enrolled=options.skip_enrolled, progress=progress.show)
@@ -364,6 +377,7 @@ def list_hosts(options: argparse.Namespace) -> str:
 
 def list_waiting(options: argparse.Namespace) -> str:
     """Return a list of the absent hosts for which messages wait."""
+    await_launch(options.dir)
     hosts = Admin(options.dir).hosts.waiting()
     if options.json:
         return json.dumps([asdict(host) for host in hosts], indent=1)
@@ -376,6 +390,7 @@ def expire(options: argparse.Namespace) -> str:
     """Expire the named hosts, or those that hold a full queue."""
     if bool(options.names) + (options.topic is not None) + options.broadcasts != 1:
         raise UsageError("give either the names of hosts, or --topic, or --broadcasts; nothing was discarded")
+    await_launch(options.dir)
     hosts = Admin(options.dir).hosts
     names = list(dict.fromkeys(options.names or hosts.holders(options.topic)))
     if not options.dry_run:
@@ -391,6 +406,7 @@ def expire(options: argparse.Namespace) -> str:
 def revoke(options: argparse.Namespace) -> str:
     """Revoke a host, or those in a file."""
     wanted = _name_or_list(options)
+    _await_first_start(options.dir)
     removal = admin_for_change(options.dir).hosts.revoke(wanted, skip_unknown=options.skip_unknown)
     names = _removed(wanted, removal)
     if options.json:
@@ -409,6 +425,7 @@ def erase(options: argparse.Namespace) -> str | int:
     if options.dry_run:
         raise UsageError("--dry-run needs --absent; nothing was erased")
     wanted = _name_or_list(options)
+    _await_first_start(options.dir)
     removal = admin_for_change(options.dir).hosts.erase(wanted, skip_unknown=options.skip_unknown)
     names = _removed(wanted, removal)
     if options.json:

@@ -26,6 +26,7 @@ from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import ANSWER_TIMEOUT_S, ControlConnection, ControlError, Json, NotRunning
+from roamcast.mss_station.system.launch import await_launch
 from roamcast.mss_station.system.markers import how_to_start
 from roamcast.transport.limits import BODY_BYTES_MAX
 from roamcast.transport.plain_text import plain
@@ -102,6 +103,7 @@ def _seconds(text: str) -> float:
 def _connect(path: Path, consequence: str) -> ControlConnection:
     """Connect to the station in `path`. If it is stopped, raise an Error that mentions `consequence`."""
     check_station_directory(path)
+    await_launch(path)
     try:
         return ControlConnection(path)
     except NotRunning as error:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.mss_station.admin.client import session
+from roamcast.mss_station.admin.client import once_started, session
 from roamcast.mss_station.admin.invitation import issue_invitation
 from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_command, add_group
 from roamcast.mss_station.cli.changes import reports_interrupt
@@ -28,6 +28,7 @@ from roamcast.mss_station.setup.join import NewStation, Rejoin, join
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.files import create_station, typed_endpoint
+from roamcast.mss_station.system.launch import await_launch
 from roamcast.mss_station.system.markers import quoted
 from roamcast.transport.limits import SLOT_MAX
 from roamcast.transport.text_files import TextError, decode_text
@@ -183,7 +184,8 @@ def init(options: argparse.Namespace) -> str:
 
 def invite(options: argparse.Namespace) -> str:
     """Return a new invitation token and nothing else, so that the output can be piped to `join`."""
-    invitation = issue_invitation(options.dir, options.valid, "--valid")
+    await_launch(options.dir)
+    invitation = once_started(options.dir, lambda: issue_invitation(options.dir, options.valid, "--valid"))
     return json.dumps(asdict(invitation)) if options.json else invitation.token
 
 

@@ -7,6 +7,7 @@ import json
 from typing import Final
 
 from roamcast.middleware.errors import Error
+from roamcast.mss_station.admin.client import once_started
 from roamcast.mss_station.cli.arguments import Commands, add_command, add_group
 from roamcast.mss_station.cli.output import format_table
 from roamcast.mss_station.cli.overview import SUMMARIES
@@ -14,6 +15,7 @@ from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.requests.answers import check_answer
 from roamcast.mss_station.system.control import Json, NotRunning, ask
+from roamcast.mss_station.system.launch import await_launch
 from roamcast.mss_station.system.markers import quoted
 from roamcast.transport.plurals import counted
 
@@ -201,8 +203,9 @@ def retire(options: argparse.Namespace) -> str:
         "release": options.release,
         "force": options.force,
     }
+    await_launch(options.dir)
     try:
-        done = check_answer(ask(options.dir, request))["done"]
+        done = once_started(options.dir, lambda: check_answer(ask(options.dir, request)))["done"]
     except NotRunning as error:
         raise Error(f"{error}; run this command at a running station of the group") from None
     if options.json:

@@ -18,8 +18,7 @@ from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ProblemKind, Reason, ask_health
 from roamcast.mss_station.requests.answers import ask_status
-from roamcast.mss_station.system.control import ControlError, TooManyClients
-from roamcast.mss_station.system.markers import STATION_FILE, damage_advice, how_to_start
+from roamcast.mss_station.system.markers import DEVELOPMENT_MARKER, STATION_FILE, damage_advice, how_to_start, is_locked
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
 
@@ -77,7 +76,8 @@ def add_parsers(commands: Commands) -> None:
         help="Wait up to this long for the station to become ready, even if DIR does not exist yet. The time may "
         "have a unit, as in 2m, and is at most a day. If it runs out, the output and the exit code are those of the "
         "last check. A station pauses live messages after a start, so the command also waits up to "
-        f"{LIVE_PAUSE_S:g} s for that pause to end.",
+        f"{LIVE_PAUSE_S:g} s for that pause to end. After `mss-station dev`, it also waits for the HTTP API, the "
+        "bridge and backend.env.",
     )
 
 
@@ -121,6 +121,14 @@ def _check_health(directory: Path, timeout_s: float) -> Health:
     return ask_health(directory, timeout_s)
 
 
+def _check_started(directory: Path, timeout_s: float) -> Health:
+    """Return the station's health, but not that it is ready while `mss-station dev` has yet to finish the directory."""
+    health = _check_health(directory, timeout_s)
+    if health.ready and is_locked(directory / DEVELOPMENT_MARKER):
+        return Health(Reason.STARTING, "`mss-station dev` is still starting the HTTP API or the bridge")
+    return health
+
+
 def _await_ready(directory: Path, timeout_s: float, wait_s: float) -> Health:
     """Check the station until it is ready or `wait_s` has passed, and return the last result."""
     start = time.monotonic()
@@ -129,12 +137,8 @@ def _await_ready(directory: Path, timeout_s: float, wait_s: float) -> Health:
     try:
         while (left := start + wait_s - time.monotonic()) > 0:
             try:
-                health = _check_health(directory, min(timeout_s, left))
-            except (
-                UsageError,
-                ControlError,
-                TooManyClients,
-            ) as error:  # the station is being created, restarts, or is busy
+                health = _check_started(directory, min(timeout_s, left))
+            except (Error, OSError) as error:  # the station is being created, restarts, or is busy
                 health = Health(Reason.STARTING, str(error))
             now = time.monotonic()
             if health.ready:
@@ -148,6 +152,6 @@ def _await_ready(directory: Path, timeout_s: float, wait_s: float) -> Health:
                 cause = f"no station runs on {directory} yet" if health.reason is Reason.STOPPED else health.text
                 print(printable(f"mss-station: waiting up to {wait_s:g} s: {cause}"), file=sys.stderr)
             time.sleep(POLL_S)
-        return _check_health(directory, min(timeout_s, LAST_ANSWER_S))
+        return _check_started(directory, min(timeout_s, LAST_ANSWER_S))
     except KeyboardInterrupt:
         raise Error("interrupted before the station was ready") from None

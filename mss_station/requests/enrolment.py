@@ -12,7 +12,7 @@ from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import check_group
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import SchemaError
+from roamcast.mss_station.errors import NotNow, SchemaError
 from roamcast.mss_station.system.control import Json
 
 
@@ -118,6 +118,8 @@ class Enroller:
 
 def _check_serving(core: StationCore) -> None:
     view = core.view
-    if view.retiring or not view.serving:
-        reason = "it is being retired" if view.retiring else "not every station has confirmed it as a member yet"
-        raise Error(f"no host can be enrolled at this station: {reason}; enrol it at another one")
+    refusal = "no host can be enrolled at this station: {}; enrol it at another one"
+    if view.retiring:
+        raise Error(refusal.format("it is being retired"))
+    if not view.serving:
+        raise NotNow(refusal.format("not every station has confirmed it as a member yet"))

@@ -9,13 +9,14 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import SETTINGS
 from roamcast.mss_station.config.topic_updates import past_topics
 from roamcast.mss_station.config.updates import Updates
-from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreDamaged, StoreNotCommitted
+from roamcast.mss_station.errors import NotFound, NotNow, StationStarting, StoreDamaged, StoreNotCommitted, UsageError
 from roamcast.mss_station.mail.requests import MailRequestHandler
 from roamcast.mss_station.requests.answers import refusal
 from roamcast.mss_station.requests.changes import Handler, change_commands
@@ -119,13 +120,24 @@ class CommandHandlers:
         try:
             step()
         except Error as error:
-            client.answer(refusal(error))
+            is_temporary = isinstance(error, NotNow) and self._is_starting
+            client.answer(refusal(StationStarting(str(error)) if is_temporary else error))
             if isinstance(error, StoreDamaged):
                 raise  # the station must stop, and must not commit what the command has changed so far
             if isinstance(error, StoreNotCommitted) and self._engine.has_open_tick:
                 raise  # the core may be half changed, so the engine must discard the tick
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
             client.answer({"ok": False, "error": f"the request is malformed ({type(error).__name__})"})
+
+    @property
+    def _is_starting(self) -> bool:
+        """Whether a client should repeat what is refused for now: the station is joining, or awaits its first link."""
+        view = self._engine.core.view
+        return not (view.serving or view.retiring) or (self._has_just_started and not self._engine.is_linked)
+
+    @property
+    def _has_just_started(self) -> bool:
+        return self._engine.clock.now() < self._started_at + STARTING
 
     def _put(self, key: str, value: bytes | None) -> Version:
         check_writable(self._engine)
@@ -207,10 +219,12 @@ class CommandHandlers:
         if reason is not None:
             if not self._engine.is_linked:
                 reason += f"; missing: {', '.join(peer.id for peer in self._registry.stations())}; try again later"
-            is_starting = not self._engine.is_linked and self._engine.clock.now() < self._started_at + STARTING
-            raise (StationStarting if is_starting else NotNow)(f"no host can be enrolled now: {reason}")
+            raise NotNow(f"no host can be enrolled now: {reason}")
         if core.standing.cause and not core.is_isolated:  # the quorum's refusal names the missing stations
-            raise NotNow("no host can be enrolled now: this station stands aside for a fitter one; use another station")
+            has_recovered = core.standing.cause > Ailment.WRONG_CLOCK  # the graver ailments have failed above
+            raise (StationStarting if has_recovered else NotNow)(
+                "no host can be enrolled now: this station stands aside for a fitter one; use another station"
+            )
         self._catching_up.check_caught_up(unanswered)
         return core
 
@@ -223,11 +237,16 @@ class CommandHandlers:
         answer_when_durable(self._engine, client, {"was_stale": self._engine.replicator.declare_fresh()})
 
     def _retire(self, client: Client, request: Json) -> None:
-        if request["lost"]:
-            done = self._retirement.declare_lost(str(request["id"]), bool(request["release"]), bool(request["force"]))
-        else:
-            successor = request["heir"]
-            done = self._retirement.retire(str(request["id"]), None if successor is None else str(successor))
+        id, successor = str(request["id"]), request.get("heir")
+        try:
+            if request["lost"]:
+                done = self._retirement.declare_lost(id, bool(request["release"]), bool(request["force"]))
+            else:
+                done = self._retirement.retire(id, None if successor is None else str(successor))
+        except UsageError as error:  # the station may only lack a link to the successor, or its peers' configuration
+            if self._has_just_started and (self._is_starting or self._registry.catch_up.is_new):
+                raise StationStarting(str(error)) from error
+            raise
         answer_when_durable(self._engine, client, {"done": done})
 
     def _invite(self, client: Client, request: Json) -> None:

@@ -95,11 +95,11 @@ class StoppedStation:
         return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
 
     def _check_may_enrol(self) -> None:
-        """Raise NotNow if a peer may have given out the same names."""
+        """Raise StartNeeded if a peer may have given out the same names."""
         opened = self._opened
         # A station that has peers without having run or joined is a founder of a `LocalGroup` that is being set up.
         if (peers := opened.registry.stations()) and (opened.image.starts or opened.has_only_joined):
-            raise (NotNow if opened.has_only_joined else StartNeeded)(
+            raise StartNeeded(
                 f"no host can be enrolled now: this station is stopped, so it cannot ask "
                 f"{', '.join(peer.id for peer in peers)} whether a name is free; start it and try again, or use a "
                 "running station"

@@ -18,6 +18,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import StationRecord
+from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.net.join import JoinRequest
 from roamcast.mss_station.runtime.bootstrap import LocalConfig
 from roamcast.mss_station.runtime.commit import CLOSED
@@ -67,12 +68,13 @@ class Sponsor:
         """Issue a token that is valid for `valid` microseconds. Show it only after the open tick is committed.
 
         Raises:
-            CannotInvite: This station cannot act as a sponsor at present.
+            NotNow: This station cannot act as a sponsor at present.
+            CannotInvite: Too many invitations are open, or no slot is left.
         """
         engine = self._engine
         reason = self._why_no_sponsor() or engine.committer.reason
         if reason is not None:
-            raise CannotInvite(f"{self._id} cannot invite now: {reason}")
+            raise NotNow(f"{self._id} cannot invite now: {reason}")
         engine.open_tick()
         token, writes = self._invitations.issue(self._local.config.info, self._highest_slot(), engine.wall(), valid)
         engine.core.persist(*writes)

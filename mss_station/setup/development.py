@@ -20,13 +20,12 @@ from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.store import STORE_NAME
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import CURVE_FILE, STATION_FILE, create_station, read_station, replace_file
-from roamcast.mss_station.system.markers import quoted
+from roamcast.mss_station.system.markers import DEVELOPMENT_MARKER, quoted
 from roamcast.mss_station.system.ports import LOOPBACK, ReservedPort, loopback_endpoint
 from roamcast.transport.errors import KeyFileError
 
 NAME: Final = "dev"
 """The id of the station, and the name of its group."""
-MARKER: Final = "development"
 RESERVED_FILES: Final = (STATION_FILE, "joining.toml")
 
 
@@ -53,9 +52,10 @@ def prepare(directory: Path, port: int | None, reservations: ExitStack, profile:
     if (directory / STATION_FILE).exists():
         _check_existing(directory, port)
         return
-    if not (directory / MARKER).exists() and any((directory / file).exists() for file in (CURVE_FILE, STORE_NAME)):
+    marker = directory / DEVELOPMENT_MARKER
+    if not marker.exists() and any((directory / file).exists() for file in (CURVE_FILE, STORE_NAME)):
         raise _foreign(directory)
-    if not (directory / MARKER).exists() and any(directory.glob("*")):
+    if not marker.exists() and any(directory.glob("*")):
         raise UsageError(
             f"{directory} is not empty; the station needs a directory of its own, such as {directory}/demo"
         )
@@ -64,7 +64,7 @@ def prepare(directory: Path, port: int | None, reservations: ExitStack, profile:
     if not directory.exists():
         directory.mkdir(parents=True)
         replace_file(directory / ".gitignore", "*\n")  # the directory holds secret keys
-    replace_file(directory / MARKER, "`mss-station dev` created this station. Do not use it in production.\n")
+    replace_file(marker, "`mss-station dev` created this station. Do not use it in production.\n")
     hosts, stations = (reservations.enter_context(closing(ReservedPort())).endpoint for _ in range(2))
     hosts = hosts if port is None else loopback_endpoint(port)
     create_station(directory, id=NAME, slot=1, group=NAME, hosts=hosts, stations=stations)
@@ -81,7 +81,7 @@ def _check_free(port: int) -> None:
 
 
 def _check_existing(directory: Path, port: int | None) -> None:
-    if not (directory / MARKER).exists():
+    if not (directory / DEVELOPMENT_MARKER).exists():
         raise _foreign(directory)
     config = read_station(directory)
     if config.info.group != NAME:

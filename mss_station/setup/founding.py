@@ -18,9 +18,8 @@ from roamcast.mss_station.errors import StoreUnusable
 from roamcast.mss_station.setup.directory_state import FOUNDED_FOLDER
 from roamcast.mss_station.setup.init import create_first_store
 from roamcast.mss_station.setup.join import NewStation
-from roamcast.mss_station.system.datadir import LOCK_NAME
 from roamcast.mss_station.system.files import STATION_FILE, create_station
-from roamcast.mss_station.system.markers import ROLLBACK_MARKER
+from roamcast.mss_station.system.markers import LOCK_NAME, ROLLBACK_MARKER
 from roamcast.transport.durable_files import sync_folder
 
 DRAFT_FOLDER: Final = "founding"

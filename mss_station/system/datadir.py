@@ -22,7 +22,7 @@ from typing import Final, Self
 from roamcast.middleware.peer_link.effects import Seen
 from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
 from roamcast.mss_station.system.files import STATION_FILE, replace_file
-from roamcast.mss_station.system.markers import PEERS_SEEN_FILE, ROLLBACK_MARKER, rollback_reason
+from roamcast.mss_station.system.markers import LOCK_NAME, PEERS_SEEN_FILE, ROLLBACK_MARKER, is_locked, rollback_reason
 from roamcast.transport.durable_files import OwnLock, sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -94,7 +94,6 @@ def has_room(directory: Path) -> bool:
     return usage.free >= usage.total // FREE_SHARE
 
 
-LOCK_NAME: Final = "lock"
 COMMAND_MARK: Final = "command"
 """The word after the process id in the lock file, unless the holder is a station."""
 COMMAND_WAIT_S: Final = 600.0
@@ -242,9 +241,8 @@ def starting(directory: Path) -> Iterator[Callable[[], None]]:
 
 def check_not_starting(directory: Path) -> None:
     """Raise DirectoryInUse if a station is `starting` in `directory`."""
-    with suppress(OSError), (directory / STATION_FILE).open("rb") as file:
-        if not try_lock(file.fileno()):
-            raise DirectoryInUse(f"a station is starting in {directory}; try again")
+    if is_locked(directory / STATION_FILE):
+        raise DirectoryInUse(f"a station is starting in {directory}; try again")
 
 
 def network_filesystem(directory: Path, mounts: Path = Path("/proc/self/mounts")) -> str | None:

@@ -2,22 +2,37 @@
 
 from __future__ import annotations
 
+import fcntl
 import shlex
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 STATION_FILE: Final = "station.toml"
 STORE_FILE: Final = "station.db"
+LOCK_NAME: Final = "lock"
 PEERS_FILE: Final = "peers.json"
 PEERS_SEEN_FILE: Final = "peers-seen.json"
 JOINING_FILE: Final = "joining.toml"
 ROLLBACK_MARKER: Final = "went-back"
 DAMAGE_MARKER: Final = "damaged"
 DOUBT_MARKER: Final = "in-doubt"
+DEVELOPMENT_MARKER: Final = "development"
+"""Marks the directory of `mss-station dev`, which locks the file until its backend is up."""
 HOLDS_BACKUP: Final = "it holds the backup"
 """The start of the rollback marker that a restore writes. Any other shows that the old copy has been running."""
 STORE_MARKERS: Final = (ROLLBACK_MARKER, DAMAGE_MARKER, DOUBT_MARKER)
 """The markers that describe a store, and are set aside with it."""
+
+
+def is_locked(file: Path) -> bool:
+    """Return whether a process holds a lock on `file`. The check itself holds one for a moment."""
+    with suppress(OSError), file.open("rb") as opened:
+        try:
+            fcntl.flock(opened, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
 
 
 def rollback_reason(path: Path) -> str | None:

@@ -341,3 +341,18 @@ def test_a_missing_extra_is_named(home, module, option):
     program = f"import sys; sys.modules[{module!r}] = None; import roamcast.mss_station.cli.__main__"
     done = subprocess.run([sys.executable, "-c", program, "dev", home, option], capture_output=True, text=True)
     assert done.returncode == 3 and "'.[backend]'" in done.stderr and not home.exists()
+
+
+def test_health_waits_until_the_directory_is_complete_and_the_api_answers(home: Path, tmp_path: Path) -> None:
+    with (tmp_path / "output").open("w") as output:
+        process = ForkedProcess(["mss-station", "dev", str(home), "--api"], stdout=output, stderr=output)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("roamcast.mss_station.cli.status.LIVE_PAUSE_S", 0)  # which the API's start may fit into
+            assert main(["health", str(home), "--wait", str(TIMEOUT_S)]) == 0
+        assert (home / "backend.env").exists()
+        run = Run(process, home, tmp_path / "output", tmp_path / "output")
+        new_phone(run.variables(), tmp_path / "ada.toml").close(0)
+        run.stop()
+    finally:
+        process.kill()

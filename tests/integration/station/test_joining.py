@@ -101,7 +101,8 @@ def test_a_new_station_decodes_the_hosts_of_one_part_at_a_time(make_group, until
     assert max(steps) == 2
 
 
-def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group: MakeGroup, until: Until) -> None:
+def test_a_new_station_serves_hosts_only_when_all_members_count_it(make_group, until, monkeypatch) -> None:
+    monkeypatch.setattr("roamcast.mss_station.admin.client.START_WAIT_S", 0)
     group = make_group(2)
     for name in group.names:
         group.start(name)

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from roamcast.mss_station.errors import DirectoryInUse
-from roamcast.mss_station.system.datadir import LOCK_NAME, DirectoryLock
+from roamcast.mss_station.system.datadir import DirectoryLock
+from roamcast.mss_station.system.markers import LOCK_NAME
 
 CHILD = """
 import sys
