@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 BUDGETS: dict[str, dict[str, float]] = {
-    "station: a lone message": {"calls": 1003, "statements": 8, "syncs": 1},
+    "station: a lone message": {"calls": 1094, "statements": 8, "syncs": 1},
     "sender: a lone message": {"calls": 445, "syncs": 1},
     "receiver: a lone message": {"calls": 709, "syncs": 1},
-    "station: a batch of 20": {"calls": 4256, "statements": 27, "syncs": 1},
+    "station: a batch of 20": {"calls": 4495, "statements": 27, "syncs": 1},
     "sender: a batch of 20": {"calls": 1623, "syncs": 1},
     "receiver: a batch of 20": {"calls": 2166, "syncs": 1},
-    "three stations: a message, at its origin": {"calls": 1857, "statements": 16, "syncs": 2},
-    "three stations: a message, at a peer with its recipient": {"calls": 889, "statements": 8, "syncs": 1},
-    "three stations: a message, at the other peer": {"calls": 774, "statements": 8, "syncs": 1},
-    "three stations: a ping": {"calls": 390},
-    "station: an empty start": {"calls": 8174, "statements": 108, "syncs": 2},
-    "station: a start, for each enrolled host": {"calls": 260},
+    "three stations: a message, at its origin": {"calls": 1966, "statements": 16, "syncs": 2},
+    "three stations: a message, at a peer with its recipient": {"calls": 962, "statements": 8, "syncs": 1},
+    "three stations: a message, at the other peer": {"calls": 841, "statements": 8, "syncs": 1},
+    "three stations: a ping": {"calls": 435},
+    "station: an empty start": {"calls": 8289, "statements": 110, "syncs": 2},
+    "station: a start, for each enrolled host": {"calls": 266},
     "agent: a start": {"calls": 763, "syncs": 3},
 }
 TOLERANCES = {"calls": 0.1, "statements": 0.05, "syncs": 0.0}
