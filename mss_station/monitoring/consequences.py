@@ -208,6 +208,8 @@ SILENT: Final = Advice(
 )
 """A peer that no station within reach hears."""
 SILENT_CAUSE: Final = "Down, frozen, or cut off."
+ALL_SILENT: Final = replace(SILENT, steps=SILENT.steps[:-1])
+"""The peers of a station that hears none. They may be the healthy ones, so its page never proposes to give them up."""
 ALL_SILENT_CAUSE: Final = "Either every other station is down, or {here} is cut off. Their own pages tell which."
 
 HEARD_ELSEWHERE: Final = replace(ADVICE[ProblemKind.PEER_DOWN], name=SILENT.name, heading=SILENT.heading)

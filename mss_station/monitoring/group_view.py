@@ -102,9 +102,10 @@ class _Group:
             witnesses = [each.id for each, its in self._reports if each.is_ready and peer.slot not in its.unreached]
             if witnesses:
                 tone, advice, cause = WARNING, words.HEARD_ELSEWHERE, words.HEARD_ELSEWHERE_CAUSE
+            elif len(self._reports) > 1:
+                tone, advice, cause = BAD, words.SILENT, words.SILENT_CAUSE
             else:
-                tone, advice = BAD, words.SILENT
-                cause = words.SILENT_CAUSE if len(self._reports) > 1 else words.ALL_SILENT_CAUSE
+                tone, advice, cause = BAD, words.ALL_SILENT, words.ALL_SILENT_CAUSE
             yield _Finding(station, tone, advice, cause.format(here=self._here.id, witness=min(witnesses, default="")))
             yield _Finding(station, tone, advice, f"{self._here.id} reports: {link_problem(peer)}")
 

@@ -178,7 +178,7 @@ LOCK = (
     "fuser -v DIR/station.db",
 )
 CLOCK = (ONE_OUT, "Wrong clock at s3", "600 s ahead", HOSTS_MOVE, "timedatectl set-ntp true")
-SLOW = ("Slow disk at s3", "a sync takes")
+SLOW = (ONE_OUT, HOSTS_MOVE, "Slow disk at s3", "a sync takes")
 SILENT = (ONE_OUT, "No answer from s3", HOSTS_MOVE, "mss-station run DIR", "mss-station stations retire DIR s3 --lost")
 PAGE_SILENT = ("The state of the group is unknown", "No answer from s3", "mss-station run DIR")
 HALTED = ("No station within reach accepts messages", "Hosts keep their new messages")

@@ -109,3 +109,8 @@ def test_each_host_is_counted_once_and_preferably_by_its_own_station() -> None:
         assert view(peer, **here)["waiting"] == {"hosts": 2, "messages": 3, "oldest_s": 3, "is_partial": False}
     assert view(south(waiting=there))["waiting"] is None
     assert view(south(waiting=Waiting(is_partial=True)), **here)["waiting"]["is_partial"]
+
+
+def test_only_a_station_that_hears_another_proposes_to_declare_a_peer_lost() -> None:
+    assert "--lost" not in str(view(SOUTH_DOWN))
+    assert "--lost" in str(view(south(unreached=(3,)), replace(SOUTH_DOWN, id="east", slot=3)))
