@@ -2,7 +2,8 @@
 
 **Handshakes.** An agent waits 30 s for a handshake, but only 2 s for the answer to HELLO. A station therefore completes
 handshakes no faster than it reads HELLOs (listeners.py). Otherwise the HELLOs of a returning fleet would time out in
-its queue, and every host would start again.
+its queue, and every host would start again. However slow its commits are, it completes 32 a second, because agents
+then wait longer too.
 
 libzmq does the cryptography of a handshake before the station admits it, and that work is wasted if the host gives up
 first. Three rules keep an overloaded station from spending its time on such handshakes. The first two need a Linux

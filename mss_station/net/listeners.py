@@ -43,6 +43,8 @@ ADMISSIONS: Final = 8
 """The hosts' handshakes that complete in one turn of the loop. A turn reads at least twice as many HELLOs."""
 ADMISSIONS_WHEN_BEHIND: Final = 1
 """The same while frames of hosts are unread. It is not zero, or one flooding host would shut out all others."""
+ADMISSIONS_PER_S_MIN: Final = 32
+"""The hosts' handshakes that complete per second, however few turns the loop makes."""
 OVERLOADED_S: Final = 3.0
 """The wait for admission from which the station takes as few new connections as it can."""
 
@@ -62,14 +64,33 @@ class Listeners:
     """By ZAP domain. The reader of a socket must pass every part to its guard."""
 
 
-def admit_hosts(zap: ZapResponder, hosts: zmq.Socket[bytes]) -> None:
-    """Complete handshakes of hosts no faster than their HELLOs are read. Call this after reading `hosts`.
+class AdmissionPacer:
+    """Completes handshakes of hosts no faster than their HELLOs are read.
 
     An agent waits long for a handshake, but only briefly for the answer to HELLO. If a whole fleet were admitted at
     once, its HELLOs would wait for longer than that, and every host would start again.
     """
-    if zap.waiting:
-        zap.admit(ADMISSIONS_WHEN_BEHIND if hosts.poll(0) else ADMISSIONS)
+
+    def __init__(self, zap: ZapResponder, hosts: zmq.Socket[bytes]) -> None:
+        self._zap = zap
+        self._hosts = hosts
+        self._topped_up_at: int | None = None
+        self._allowed = 0
+        """The admissions that the turns have allowed since then."""
+
+    def admit(self) -> None:
+        """Admit one turn's share of the waiting hosts. Call this after reading `hosts`."""
+        count = ADMISSIONS_WHEN_BEHIND if self._hosts.poll(0) else ADMISSIONS
+        self._allowed += count
+        self._zap.admit(count)
+
+    def top_up(self, now: int) -> None:
+        """Admit what the turns have left of `ADMISSIONS_PER_S_MIN`. Call this once a second, with monotonic time."""
+        # With commits of 4 s, the turns alone would admit at most two hosts a second. The others' handshakes would time
+        # out and start again, although one commit can open many sessions.
+        if self._topped_up_at is not None:
+            self._zap.admit((now - self._topped_up_at) * ADMISSIONS_PER_S_MIN // SECOND - self._allowed)
+        self._topped_up_at, self._allowed = now, 0
 
 
 def limit_connections(zap: ZapResponder, monitor: HandshakeMonitor) -> None:
@@ -148,7 +169,9 @@ def open_listeners(
         handshakes = {domain: each.monitor for domain, each in guards.items()}
         for monitor in handshakes.values():
             loop.add_reader(monitor.socket, monitor.count)
-        loop.after_poll(lambda: admit_hosts(zap, hosts) if zap.waiting and not guards[HOSTS].is_full else None)
+        pacer = AdmissionPacer(zap, hosts)
+        loop.after_poll(lambda: pacer.admit() if zap.waiting and not guards[HOSTS].is_full else None)
+        loop.every_second(lambda: None if guards[HOSTS].is_full else pacer.top_up(loop.clock.now()))
         loop.add_deadline(lambda: 0 if zap.waiting else None)
         resident = stack.enter_context(resident_meter())
         if not is_measured:

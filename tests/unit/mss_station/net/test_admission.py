@@ -12,11 +12,13 @@ import pytest
 import zmq
 from zmq.utils import z85
 
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.net.listeners import (
     ADMISSIONS,
+    ADMISSIONS_PER_S_MIN,
     ADMISSIONS_WHEN_BEHIND,
     OVERLOADED_S,
-    admit_hosts,
+    AdmissionPacer,
     limit_connections,
 )
 from roamcast.transport.descriptors import borrowed_socket
@@ -41,6 +43,7 @@ class Rig:
         self.hosts.bind("inproc://hosts")
         self.host.connect("inproc://hosts")
         self._asked = 0
+        self.pacer = AdmissionPacer(self.zap, self.hosts)
 
     def ask(self, domain: str, count: int, key: bytes = KNOWN) -> None:
         for _ in range(count):
@@ -50,7 +53,7 @@ class Rig:
 
     def turn(self) -> list[int]:
         """Return the numbers of the requests that have been answered by the end of one turn of the loop."""
-        admit_hosts(self.zap, self.hosts)
+        self.pacer.admit()
         answered = []
         while self._asker.poll(0):
             answered.append(int(self._asker.recv_multipart()[2]))
@@ -77,6 +80,17 @@ def test_unread_frames_slow_admission_but_do_not_stop_it(rig: Rig) -> None:
     assert 0 < len(rig.turn()) == ADMISSIONS_WHEN_BEHIND < ADMISSIONS
     rig.hosts.recv()
     assert len(rig.turn()) == ADMISSIONS
+
+
+@pytest.mark.parametrize(("turns", "seconds", "admitted"), [(1, 4, 4 * ADMISSIONS_PER_S_MIN), (50, 1, 50)])
+def test_slow_commits_leave_a_least_rate_of_admission(rig: Rig, turns: int, seconds: int, admitted: int) -> None:
+    rig.pacer.top_up(0)
+    rig.ask(HOSTS, 300)
+    rig.host.send(b"hello")
+    for _ in range(turns):
+        rig.turn()
+    rig.pacer.top_up(seconds * SECOND)
+    assert len(rig.zap.waiting) == 300 - admitted
 
 
 def test_refused_keys_take_no_turn_from_hosts(rig: Rig) -> None:
