@@ -9,7 +9,7 @@
 `suspend` and `detach` lead from any phase to OFF. A final refusal, or leaving, leads to ENDED.
 
 Each HELLO has a new epoch. An attempt that fails or times out moves on to the next station of the round (`roaming`),
-while its handshake may continue (`handshakes`).
+while its handshake may continue (`handshakes`). If no station is quick, HELLO gets more time (`patience`).
 
 A silent station looks like a gap in radio coverage or a connection that a NAT has dropped. A host with a resume token
 therefore redials the same station first, but gives it only a short head start over the next one.
@@ -170,6 +170,7 @@ class Attachment:
         self._stale_answers = 0
         self._session.options = None
         self._session.liveness.new_connection()
+        self._session.liveness.patience.stations = len(self.roaming.stations)
         if handshake.established:
             self._begin_using(handshake)
         self._emit_connect(handshake)
@@ -184,7 +185,9 @@ class Attachment:
     def restart_timeout(self) -> None:
         """Give the station the full time to answer HELLO, from now."""
         self._timeout_started = self.now
-        self._attempt_by = self.now + self._settings.attach_timeout + self._session.liveness.delay.allowance
+        liveness = self._session.liveness
+        extra = liveness.patience.extra(self.now) if self.is_established else 0
+        self._attempt_by = self.now + self._settings.attach_timeout + liveness.delay.allowance + extra
 
     def welcomed(self, stations: Sequence[Station]) -> None:
         """Enter the open phase, and close the connections that lost the race.
@@ -197,13 +200,15 @@ class Attachment:
         if all(slot != self.station for _, slot, _, _ in stations):
             dialled = self._current.station[2:]
             self.station = next((listed[1] for listed in stations if listed[2:] == dialled), self.station)
+        liveness = self._session.liveness
+        liveness.patience.welcomed(self._current.started, self.now, liveness.delay.shortest_round_trip)
         self.phase = Phase.OPEN
         self.last = self.station
         self.roaming.attached(self.station)
         self.problem = self._version_problem = None
         self._late_failures.clear()
         self.close_unused()
-        idle_ping = self._session.liveness.idle_ping
+        idle_ping = liveness.idle_ping
         if idle_ping.attached(self.station, self._current.started):
             self._effects.report("idle-ping-shortened", seconds=idle_ping.interval / SECOND)
 
@@ -331,6 +336,7 @@ class Attachment:
         if deadline is None or self.now < deadline:
             return
         if self._current is not None:
+            self._count_timeout()
             self._move_on(self._late_failures.get(self._current.station, self._current.problem))
         else:
             self.start_round(self.last)
@@ -350,12 +356,21 @@ class Attachment:
             self._emit_connect(handshake)
             self.restart_timeout()
         elif current is None or not current.established or self.is_overtaken_by(handshake):
+            self._count_timeout()
             return handshake
         elif handshake.slot == self.preferred and current.slot != self.preferred:
             return handshake  # the application asked for this station
         elif self.phase is Phase.OPEN:
             self.close_unused()
         return None
+
+    def _count_timeout(self) -> None:
+        """Record that the current connection is given up for its silence, if it is established."""
+        if self._current is not None and (duration := self._current.duration) is not None:
+            liveness = self._session.liveness
+            asked_at = liveness.asked_at if self.phase is Phase.OPEN else self._timeout_started
+            is_blocked = liveness.waiting is not None and duration <= self._settings.attach_timeout
+            liveness.patience.timed_out(asked_at, self.now, is_blocked)
 
     def _begin_using(self, handshake: Handshake) -> None:
         self._handshakes.drop_station(handshake.station)

@@ -211,6 +211,7 @@ class AgentCore:
     def network_changed(self) -> None:
         """Reconnect now, because the device has changed network."""
         self._session.liveness.idle_ping.reset()
+        self._session.liveness.patience.reset()
         if self._attachment.phase not in (Phase.OFF, Phase.ENDED):
             self._close("network changed")
             self._attachment.abandon_handshakes()

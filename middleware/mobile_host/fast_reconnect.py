@@ -5,9 +5,10 @@ silence cannot tell a dead link from a slow one. The agent therefore keeps the s
 connection beside it. A handshake needs more round trips than an answer, so the spare takes over only if it is
 established first. Handshakes that are already running continue, and the first one to complete is used.
 
-The allowance and any longer timeouts of `liveness` do not delay a spare. An agent that is pausing between attempts
-dials one at once, except in the pause after another process has attached with the same identity. After SILENCE, the
-rest of the period allows about nine round trips of 0.4 s.
+The allowance and any longer timeouts of `liveness` do not delay a spare, but `patience` does: a slow station
+completes a handshake sooner than an admission, so each drain would restart the attempt. An agent that is pausing
+between attempts dials a spare at once, except in the pause after another process has attached with the same identity.
+After SILENCE, the rest of the period allows about nine round trips of 0.4 s.
 
 Through a relay, the first fragment of a download shows only after 8 KiB. Below about 17 kbit/s, that takes longer than
 SILENCE, and the agent dials a needless spare.
@@ -108,7 +109,8 @@ class FastReconnect:
         at = max(self._since, self._last_dial + DIAL_INTERVAL, attachment.back_off_until)
         if attachment.is_established:
             asked_at = max(self._since, liveness.asked_at) if session.is_open else self._since
-            at = max(at, asked_at + SILENCE, attachment.heard_at + self._silence)
+            extra = liveness.patience.extra(max(asked_at, attachment.heard_at))
+            at = max(at, max(asked_at + SILENCE, attachment.heard_at + self._silence) + extra)
         return at if at <= self._until else NEVER
 
     @property

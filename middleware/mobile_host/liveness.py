@@ -17,13 +17,15 @@ at the slowest rate: an occasional message must not hide a dead uplink. No timeo
 A host with a resume token can continue at another station, so it gives up on a silent one sooner, unless the
 application has set the timers. It keeps pinging for `active_period` after traffic, except between periodic messages
 (`periodic_sends`), and pings early when DATA is unanswered. A station that answers that PING has the whole
-`answer_timeout` for the DATA, because it may be waiting for another station to store a second copy.
+`answer_timeout` for the DATA, because it may be waiting for another station to store a second copy. All these
+timeouts grow while no station is quick (`patience`).
 
 All times are monotonic microseconds.
 """
 
 from __future__ import annotations
 
+from roamcast.middleware.mobile_host.patience import Patience
 from roamcast.middleware.mobile_host.periodic_sends import PeriodicSends
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
@@ -128,12 +130,13 @@ class IdlePing:
 
 
 class Liveness:
-    """The timers of one session. `delay`, `waiting` and `wait_until` also apply before WELCOME."""
+    """The timers of one session. `delay`, `patience`, `waiting` and `wait_until` also apply before WELCOME."""
 
     def __init__(self, settings: AgentSettings) -> None:
         self._settings = settings
         self.delay = LinkDelay(settings.allowance_max)
         self.idle_ping = IdlePing(settings)
+        self.patience = Patience(settings)
         self.waiting: Wait | None = None
         self.wait_until = 0
         self.ack_at = NEVER
@@ -300,6 +303,7 @@ class Liveness:
 
     def data_answered(self, now: int) -> None:
         """Restart the timeouts of PING and LEAVE, which may be queued behind more DATA."""
+        self.patience.answered(self._data_since, now, self.delay.shortest_round_trip)
         self._ping_since = _later(self._ping_since, NEVER, now)
         self._leave_since = _later(self._leave_since, NEVER, now)
 
@@ -329,6 +333,7 @@ class Liveness:
 
     def ponged(self, now: int) -> None:
         """Stop the PING timeout. The round trip is measured unless the PING or its answer was queued behind data."""
+        self.patience.answered(self._ping_since, now, self.delay.shortest_round_trip)
         if self._ping_since == self._ping_sent:
             self.delay.add_round_trip(now - self._ping_sent)
             self._backoff = 0
@@ -339,12 +344,13 @@ class Liveness:
         self._ping_since = NEVER
         self.idle_ping.answered(now)
 
-    def timed_out(self) -> None:
+    def timed_out(self, now: int) -> None:
         """Record that a timeout has ended the session, and lengthen later timeouts if the link seems to be slow.
 
         A session that fails before its first PONG suggests a slow link. A host with a resume token suspects the station
         the first time, so that it can still leave the next dead station quickly.
         """
+        self.patience.timed_out(self._silent_since, now)
         blames_link = self._is_new and (self._new_session_failed or not self.has_token)
         self._new_session_failed |= self._is_new
         # On a congested link of 10 kbit/s, TCP's retransmissions can pause for longer than the timeout. Each new
@@ -397,7 +403,7 @@ class Liveness:
         """Return why the session is over, or None."""
         if not self.awaits_answer or now < self._over_at:
             return None
-        ping_by = self._ping_by + self.delay.allowance + self._backoff
+        ping_by = self._ping_by + self._slack
         if self._is_probing and self.awaits_pong:
             return "no answer"
         return "no progress" if now < ping_by and self._data_since <= self._leave_since else "no answer"
@@ -442,6 +448,11 @@ class Liveness:
         return min(self.ping_at, self._data_since + self._silence_timeout // 3) if self._is_probing else self.ping_at
 
     @property
+    def _slack(self) -> int:
+        """The time that is added to the running timeouts."""
+        return self.delay.allowance + max(self._backoff, self.patience.extra(self._silent_since))
+
+    @property
     def _ping_by(self) -> int:
         return self._ping_since + (self._silence_timeout if self._ping_timeout is None else self._ping_timeout)
 
@@ -466,7 +477,7 @@ class Liveness:
                 # A PING that left late, because the process was not running, still gets time for its answer.
                 timeout = self._silence_timeout
                 answer_by = min(answer_by, max(self._data_since + timeout, self._ping_since + timeout // 2))
-        return max(answer_by + self.delay.allowance + self._backoff, self.wait_until)
+        return max(answer_by + self._slack, self.wait_until)
 
     def _extend(self, now: int, by: int) -> None:
         self._ping_since = _later(self._ping_since, by, now)

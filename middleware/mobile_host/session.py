@@ -638,7 +638,7 @@ class Session:
         """Run the timers that are due. Return why the session is over, or None."""
         reason = self.liveness.overdue(self.now)
         if reason is not None:
-            self.liveness.timed_out()
+            self.liveness.timed_out(self.now)
         elif self.liveness.ping_due(self.now):
             self.ping()
         return reason

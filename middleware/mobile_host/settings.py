@@ -94,7 +94,8 @@ class AgentSettings:
     allowance_max: int = 20 * SECOND
     """The link's measured delay is added to every timeout, up to this many microseconds."""
     timeout_backoff_max: int = 120 * SECOND
-    """After a transfer has timed out, later sessions wait longer for an answer, by up to this many microseconds."""
+    """After a transfer has timed out, and while no station is quick, the agent waits longer for an answer, by up to
+    this many microseconds."""
     slowest_bytes_per_s: int = 300
     """Received messages extend the timeouts by their line time at this rate. A quarter of 10 kbit/s leaves room for
     stalls and for other traffic."""

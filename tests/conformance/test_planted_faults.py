@@ -10,6 +10,7 @@ from tests.conformance.agents import in_node
 from tests.conformance.scripted import test_acknowledgements as acks
 from tests.conformance.scripted import test_inbox as inbox
 from tests.conformance.scripted import test_outcomes as outcomes
+from tests.conformance.scripted import test_patience as patience
 from tests.conformance.scripted import test_sessions as sessions
 from tests.conformance.scripted import test_token as token
 from tests.conformance.scripted.script import Script
@@ -43,6 +44,8 @@ IN_THE_SUITE = {
     "no-prev-check": (sessions.test_a_frame_after_a_lost_one_is_not_accepted, "a wrong `prev`"),
     "no-sent-check": (sessions.test_a_pong_reveals_a_lost_last_frame, "`sent` is ahead"),
     "no-timeout": (partial(unconfirmed, station="silent"), "an overdue UACK"),
+    "no-patience": (patience.test_a_slow_station_keeps_its_host_if_there_is_no_quicker_one, "a late WELCOME"),
+    "patient-for-ever": (patience.test_a_silent_station_is_left_again_once_it_has_been_quick, "the slow period ends"),
     "no-pings": (sessions.test_an_idle_agent_pings_and_leaves_a_silent_station, "pings on an idle connection"),
     "any-nonce": (sessions.test_a_repeated_encrypted_frame_ends_the_connection, "a repeated nonce"),
     "data-cursor-at": (sessions.test_data_names_the_last_delivered_position_of_its_session, "last delivered"),

@@ -19,6 +19,8 @@ FAULTS = {
     "no-prev-check": Edit("core/session.ts", "frame.prev !== inbox.cursor.received", "false"),
     "no-sent-check": Edit("core/session.ts", "frame.sent > inbox.cursor.received", "false"),
     "no-timeout": Edit("core/liveness.ts", "Math.max(answerBy + this.slack, this.waitUntil)", "NEVER"),
+    "no-patience": Edit("core/patience.ts", "this.surplus < 0 || askedAt > this.until", "true"),
+    "patient-for-ever": Edit("core/patience.ts", "this.surplus < 0 || askedAt > this.until", "this.surplus < 0"),
     "no-pings": Edit("core/liveness.ts", "if (this.awaitsPong) return NEVER", "if (true) return NEVER"),
     "delivers-expired": Edit("core/clocks.ts", "expires > 0 && expires <= this.at(now)", "false"),
     "no-resend-after-wait": Edit("core/uplink.ts", "this.sendAll()", "0"),

@@ -110,6 +110,11 @@ MUTANTS = (
         ),
     ),
     Mutant(
+        "impatient",
+        "The time for the answer to HELLO stays the same although no station has answered within it.",
+        Edit("middleware/mobile_host/attachment.py", "Attachment.restart_timeout", "self.is_established", "False"),
+    ),
+    Mutant(
         "own_not_dropped",
         "A message stays in the outbox after it has appeared in the host's own stream.",
         Edit(

@@ -37,7 +37,7 @@ def test_the_cores_agree(java, seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("fault", ["no-skipped", "no-past", "token-valid-early"])
+@pytest.mark.parametrize("fault", ["no-skipped", "no-past", "token-valid-early", "no-patience"])
 def test_a_change_to_one_core_is_found(java, fault):
     with node_process([FAULTS["typescript"][fault]]) as node, pytest.raises(CoresDiffer):
         converse(in_lockstep(node, java), range(20))

@@ -70,6 +70,7 @@ export class Attachment {
 
   runTimers(): void {
     if (this.now < this.nextDeadline) return;
+    this.countTimeout();
     if (!this.current) this.startRound();
     else this.moveOn(this.current.isAccepted ? "no answer from the station" : "no answer from the relay");
   }
@@ -123,8 +124,10 @@ export class Attachment {
     if (!handshake) return null;
     this.handshakes.complete(handshake);
     if (handshake === current) this.use(handshake);
-    else if (!current || current.duration === null || this.isOvertakenBy(handshake)) return handshake;
-    else if (handshake.station[1] === preferred && current.station[1] !== preferred) return handshake;
+    else if (!current || current.duration === null || this.isOvertakenBy(handshake)) {
+      this.countTimeout();
+      return handshake;
+    } else if (handshake.station[1] === preferred && current.station[1] !== preferred) return handshake;
     else if (this.phase === "open") this.closeUnused();
     return null;
   }
@@ -172,6 +175,7 @@ export class Attachment {
     this.staleAnswers = 0;
     this.options = null;
     this.host.liveness.newConnection();
+    this.host.liveness.patience.stations = this.roaming.stations.length;
     this.select(handshake);
     this.restartTimeout();
     if (handshake.duration !== null) this.use(handshake);
@@ -181,7 +185,8 @@ export class Attachment {
   restartTimeout(): void {
     if (this.phase !== "attaching") return;
     this.timeoutStarted = this.now;
-    this.dueAt = this.now + ATTACH_TIMEOUT + this.host.liveness.delay.allowance;
+    const { delay, patience } = this.host.liveness;
+    this.dueAt = this.now + ATTACH_TIMEOUT + delay.allowance + (this.isEstablished ? patience.extra(this.now) : 0);
   }
 
   /** Handle STALE: an earlier run or another process used the epoch `highest`. */
@@ -202,6 +207,9 @@ export class Attachment {
       this.station =
         stations.find(([, , endpoint, key]) => endpoint === dialled?.[2] && key === dialled[3])?.[1] ?? this.station;
     }
+    const { delay, patience, pings } = this.host.liveness;
+    const dialledAt = this.current?.started ?? this.now;
+    patience.welcomed(dialledAt, delay.shortest);
     this.phase = "open";
     this.last = this.station;
     this.problem = this.versionProblem = null;
@@ -209,7 +217,7 @@ export class Attachment {
     this.roaming.attached(this.station);
     this.roaming.update(stations);
     this.closeUnused();
-    this.host.liveness.pings.idle.attached(this.station, this.current?.started ?? this.now);
+    pings.idle.attached(this.station, dialledAt);
   }
 
   /**
@@ -282,6 +290,13 @@ export class Attachment {
 
   private find(connection: number): Handshake | undefined {
     return this.handshakes.unused.find((one) => one.connection === connection);
+  }
+
+  /** Record that the current connection is given up for its silence, if it is established. */
+  private countTimeout(): void {
+    const { askedAt, patience, waiting } = this.host.liveness;
+    const isBlocked = waiting !== null && (this.current?.duration ?? 0) <= ATTACH_TIMEOUT;
+    if (this.isEstablished) patience.timedOut(this.phase === "open" ? askedAt : this.timeoutStarted, isBlocked);
   }
 
   private use(handshake: Handshake): void {

@@ -139,6 +139,7 @@ export class Core {
   networkChanged(): void {
     const { attachment } = this;
     this.host.liveness.pings.idle.reset();
+    this.host.liveness.patience.reset();
     if (attachment.phase === "off" || this.end) return;
     this.closeSession();
     attachment.abandonHandshakes();

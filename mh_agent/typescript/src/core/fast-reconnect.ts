@@ -98,7 +98,9 @@ export class FastReconnect {
     let at = Math.max(this.since, this.lastDial + DIAL_INTERVAL, attachment.backOffUntil);
     if (attachment.isEstablished) {
       const askedAt = isOpen ? Math.max(this.since, liveness.askedAt) : this.since;
-      at = Math.max(at, askedAt + SILENCE, attachment.heardAt + this.silence);
+      // A slow station completes a handshake sooner than an admission, so each drain would restart the attempt.
+      const extra = liveness.patience.extra(Math.max(askedAt, attachment.heardAt));
+      at = Math.max(at, Math.max(askedAt + SILENCE, attachment.heardAt + this.silence) + extra);
     }
     return at <= this.until ? at : NEVER;
   }

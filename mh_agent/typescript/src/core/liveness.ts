@@ -11,14 +11,14 @@
 import type { Wait } from "../wire/frames.js";
 import type { Context } from "./context.js";
 import { LinkDelay } from "./link-delay.js";
+import { Patience } from "./patience.js";
 import { PingSchedule } from "./ping-schedule.js";
-import { NEVER, SECOND } from "./settings.js";
+import { BACKOFF_MAX, NEVER, SECOND } from "./settings.js";
 
 const ANSWER_TIMEOUT = 10 * SECOND;
 const FAILOVER_TIMEOUT = 3 * SECOND;
 const STALL_NOTICE = 3 * SECOND;
 const WAIT_GRACE = 15 * SECOND;
-const BACKOFF_MAX = 120 * SECOND;
 /** A quarter of 10 kbit/s. */
 const SLOWEST_BYTES_PER_SECOND = 300;
 
@@ -46,6 +46,7 @@ class Backoff {
 
 export class Liveness {
   readonly pings: PingSchedule;
+  readonly patience: Patience;
   delay = new LinkDelay();
   waiting: Wait | null = null;
   waitUntil = 0;
@@ -68,6 +69,7 @@ export class Liveness {
     private readonly hasToken: () => boolean,
   ) {
     this.pings = new PingSchedule(context, hasToken);
+    this.patience = new Patience(context);
   }
 
   newConnection(): void {
@@ -123,6 +125,7 @@ export class Liveness {
 
   /** Restart the timeouts of PING and LEAVE, which may be queued behind more DATA. */
   dataAnswered(): void {
+    this.patience.answered(this.since.data, this.delay.shortest);
     this.extend(NEVER, ["ping", "leave"]);
     this.pings.recordAnswer();
   }
@@ -141,6 +144,7 @@ export class Liveness {
 
   /** The round trip is measured unless the PING or its answer was queued behind data. */
   ponged(): void {
+    this.patience.answered(this.since.ping, this.delay.shortest);
     const roundTrip = this.context.now - this.lastPing.at;
     const isClean = this.since.ping === this.lastPing.at;
     const isPrompt = this.hasToken() && !this.backoff.isTransferring && roundTrip < this.silenceTimeout / 3;
@@ -167,6 +171,7 @@ export class Liveness {
     if (now < this.overAt) return null;
     const answersPings = !(this.isProbing && this.awaitsPong) && now < this.pingBy + this.slack;
     this.backoff.timedOut(this.hasToken());
+    this.patience.timedOut(this.silentSince);
     return answersPings && this.since.data <= this.since.leave ? "no progress" : "no answer";
   }
 
@@ -212,7 +217,7 @@ export class Liveness {
   }
 
   private get slack(): number {
-    return this.delay.allowance + this.backoff.extra;
+    return this.delay.allowance + Math.max(this.backoff.extra, this.patience.extra(this.silentSince));
   }
 
   /** The time for which a station may answer nothing at all. A narrow link needs many round trips for one fragment. */

@@ -29,6 +29,8 @@ export const DEFAULT_SETTINGS: Settings = {
 
 /** The time for a handshake before the next station is tried too, and again for the answer to HELLO. */
 export const ATTACH_TIMEOUT = 2 * SECOND;
+/** The most time that earlier timeouts add to later ones. */
+export const BACKOFF_MAX = 120 * SECOND;
 /** An ACK is due after this many acknowledged bytes, or after a quarter of the window if that is less. */
 export const ACK_BYTES = 256 << 10;
 /** A station may exceed its window by this factor, because a frame holds all messages of one tick. */

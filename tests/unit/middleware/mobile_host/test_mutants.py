@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.mobile_host.effects import SendUp
+from roamcast.middleware.mobile_host.effects import Connect, SendUp
 from roamcast.middleware.model.host_frames import Ack, Ask, Data, LiveMsg, Msg, Seen
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
 from tests.mutation.patches.mobile_host import MUTANTS
+from tests.unit.middleware.mobile_host.connection_steps import report
+from tests.unit.middleware.mobile_host.timer_steps import next_timer
 
 
 def left(rig, kind: type) -> list:
@@ -161,6 +163,18 @@ def end_not_saved(rig, make_item) -> bool:
     return rig.take() is not None
 
 
+def impatient(rig, make_item) -> bool:
+    """A host attaches although every station takes 10 s to answer."""
+    rig.tick(AgentCore.start)
+    for _ in range(10):
+        if dials := rig.of(Connect):
+            report(rig, dials[-1], "established")
+            if rig.core.next_deadline() > rig.now + 10 * SECOND:
+                return True
+        next_timer(rig)
+    return False
+
+
 SCENARIOS = (
     number_late,
     welcome_late,
@@ -177,6 +191,7 @@ SCENARIOS = (
     end_not_saved,
     live_last,
     live_age,
+    impatient,
 )
 WITHOUT_TOKEN = (cursor_late, delivered_forgotten, late_ack_lost)
 """The rules of the cursor and of replay by id, which a valid token makes redundant."""

@@ -91,6 +91,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
     fun runTimers() {
         if (context.now < nextDeadline) return
         val current = current ?: return startRound()
+        countTimeout()
         moveOn(if (current.isAccepted) "no answer from the station" else "no answer to the connection request")
     }
 
@@ -134,8 +135,14 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         handshakes.complete(handshake)
         when {
             handshake === current -> use(handshake)
-            current == null || !current.isEstablished || isOvertakenBy(handshake) -> return handshake
+
+            current == null || !current.isEstablished || isOvertakenBy(handshake) -> {
+                countTimeout()
+                return handshake
+            }
+
             handshake.station.slot == preferred && current.station.slot != preferred -> return handshake
+
             phase == Phase.OPEN -> closeUnused()
         }
         return null
@@ -184,6 +191,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         staleAnswers = 0
         options = null
         host.liveness.newConnection()
+        host.liveness.patience.stations = roaming.stations.size
         select(handshake)
         restartTimeout()
         if (handshake.isEstablished) use(handshake)
@@ -193,7 +201,8 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
     fun restartTimeout() {
         if (phase != Phase.ATTACHING) return
         timeoutStarted = context.now
-        dueAt = roundUp(context.now + ATTACH_TIMEOUT + host.liveness.delay.allowance)
+        val extra = if (isEstablished) host.liveness.patience.extra(context.now.toDouble()) else 0
+        dueAt = roundUp(context.now + ATTACH_TIMEOUT + host.liveness.delay.allowance + extra)
     }
 
     /** Handles STALE: an earlier run or another process used the epoch [highest]. */
@@ -209,6 +218,8 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         if (dialled != null && stations.none { it.slot == station }) {
             station = stations.find { it.endpoint == dialled.endpoint && it.key == dialled.key }?.slot ?: station
         }
+        val dialledAt = current?.started ?: context.now
+        host.liveness.patience.welcomed(dialledAt.toDouble(), host.liveness.delay.shortest)
         phase = Phase.OPEN
         last = station
         problem = null
@@ -217,7 +228,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         roaming.attached(station)
         roaming.update(stations)
         closeUnused()
-        host.liveness.pings.idle.attached(station, current?.started ?: context.now)
+        host.liveness.pings.idle.attached(station, dialledAt)
     }
 
     /**
@@ -284,6 +295,14 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         val dialled = current ?: return
         val isRedial = dialled.station.slot == last && !dialled.isEstablished
         if (isRedial && roaming.stations.size > 1) dueAt = minOf(dueAt, context.now + headStart)
+    }
+
+    /** Records that the current connection is given up for its silence, if it is established. */
+    private fun countTimeout() {
+        val duration = current?.duration ?: return
+        val isBlocked = host.liveness.waiting != null && duration <= ATTACH_TIMEOUT
+        val askedAt = if (phase == Phase.OPEN) host.liveness.askedAt else timeoutStarted
+        host.liveness.patience.timedOut(askedAt.toDouble(), isBlocked)
     }
 
     private fun use(handshake: Handshake) {

@@ -146,6 +146,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
 
     fun networkChanged() {
         host.liveness.pings.idle.reset()
+        host.liveness.patience.reset()
         if (attachment.phase == Phase.OFF || end != null) return
         closeSession()
         attachment.abandonHandshakes()

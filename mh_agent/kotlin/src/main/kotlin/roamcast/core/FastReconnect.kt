@@ -57,7 +57,9 @@ internal class FastReconnect(private val host: Host, private val attachment: Att
             var at = maxOf(since, lastDial + DIAL_INTERVAL, attachment.backOffUntil)
             if (attachment.isEstablished) {
                 val askedAt = if (isOpen) maxOf(since, liveness.askedAt) else since
-                at = maxOf(at, askedAt + SILENCE, attachment.heardAt + silence)
+                // A slow station completes a handshake sooner than an admission, so each drain would restart that.
+                val extra = host.liveness.patience.extra(maxOf(askedAt, attachment.heardAt).toDouble())
+                at = maxOf(at, maxOf(askedAt + SILENCE, attachment.heardAt + silence) + extra)
             }
             return if (at <= until) at else NEVER
         }

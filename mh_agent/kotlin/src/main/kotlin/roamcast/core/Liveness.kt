@@ -9,7 +9,6 @@ private const val ANSWER_TIMEOUT = 10.0 * SECOND
 private const val FAILOVER_TIMEOUT = 3 * SECOND
 private const val STALL_NOTICE = 3 * SECOND
 private const val WAIT_GRACE = 15 * SECOND
-private const val BACKOFF_MAX = 120.0 * SECOND
 
 /** A quarter of 10 kbit/s. */
 private const val SLOWEST_BYTES_PER_SECOND = 300.0
@@ -59,7 +58,7 @@ private class Backoff {
     fun timedOut(hasToken: Boolean) {
         val blamesLink = isNew && (hasNewFailed || !hasToken)
         if (isNew) hasNewFailed = true
-        if (isTransferring || blamesLink) extra = (2 * extra).coerceIn(3 * ANSWER_TIMEOUT, BACKOFF_MAX)
+        if (isTransferring || blamesLink) extra = (2 * extra).coerceIn(3 * ANSWER_TIMEOUT, BACKOFF_MAX.toDouble())
     }
 }
 
@@ -74,6 +73,7 @@ private class Backoff {
  */
 internal class Liveness(private val context: Context, private val hasToken: () -> Boolean) {
     val pings = PingSchedule(context, hasToken)
+    val patience = Patience(context)
     var delay = LinkDelay()
         private set
     var waiting: Wait? = null
@@ -156,6 +156,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
 
     /** Restarts the timeouts of PING and LEAVE, which may be queued behind more DATA. */
     fun dataAnswered() {
+        patience.answered(data.since, delay.shortest)
         ping.restartIfRunning()
         leave.restartIfRunning()
         pings.recordAnswer()
@@ -173,6 +174,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
 
     /** The round trip is measured unless the PING or its answer was queued behind data. */
     fun ponged() {
+        patience.answered(ping.since, delay.shortest)
         val roundTrip = context.now - lastPingAt
         val isClean = ping.since == lastPingAt
         val isPrompt = hasToken() && !backoff.isTransferring && roundTrip < silenceTimeout / 3
@@ -199,6 +201,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
         if (context.now < overAt) return null
         val answersPings = !(isProbing && awaitsPong) && context.now < pingBy + slack
         backoff.timedOut(hasToken())
+        patience.timedOut(silentSince)
         return if (answersPings && data.since <= leave.since) NO_PROGRESS else "no answer"
     }
 
@@ -238,7 +241,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
             return maxOf(roundUp(answerBy + slack), waitUntil)
         }
 
-    private val slack get() = delay.allowance + backoff.extra
+    private val slack get() = delay.allowance + maxOf(backoff.extra, patience.extra(silentSince).toDouble())
 
     /** The time for which a station may answer nothing at all. A narrow link needs many round trips for a fragment. */
     private val silenceTimeout: Double

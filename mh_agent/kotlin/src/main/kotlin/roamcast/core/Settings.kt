@@ -29,6 +29,9 @@ internal data class Settings(
 /** The time for a handshake before the next station is tried too, and again for the answer to HELLO. */
 internal const val ATTACH_TIMEOUT = 2 * SECOND
 
+/** The most time that earlier timeouts add to later ones. */
+internal const val BACKOFF_MAX = 120 * SECOND
+
 /** An ACK is due after this many acknowledged bytes, or after a quarter of the window if that is less. */
 internal const val ACK_BYTES = 256 shl 10
 
