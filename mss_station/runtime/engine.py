@@ -56,6 +56,9 @@ HOST_CHUNK: Final = 64
 """The number of host frames read between two checks of the clock."""
 HOST_READ_MAX: Final = 5 * MS
 """The longest time spent reading host frames per poll."""
+SLOW_COMMIT: Final = 100 * MS
+"""After a longer commit, a poll reads that many times more from hosts, or a slow disk would also limit the batch."""
+STRETCH_MAX: Final = 16
 FLUSH_MAX: Final = 2 * SECOND
 """The longest time that a stopping station waits for its peers to store its entries."""
 
@@ -150,6 +153,8 @@ class Engine:
         """The system's UTC clock at that time. The participants get it, because they compare it with their peers'."""
         self._inputs = 0
         """The number of frames in the open tick. At `INPUTS_MAX`, the tick closes."""
+        self._stretch = 1
+        """The factor on the limits of `_read_hosts`."""
         self._acks = 0
         """The number of ACK frames among the inputs."""
         self._after_commit: list[Callable[[bool], None]] = []
@@ -202,7 +207,9 @@ class Engine:
             # 1. The station confirms a host's message, and the host removes it from its outbox.
             # 2. The commit fails, or the station is killed before it.
             # 3. The core is rebuilt from a store without the message, and nobody sends it again.
+            began = self.clock.now()
             committed = self._commit(tick)
+            self._stretch = min(max(1, (self.clock.now() - began) // SLOW_COMMIT), STRETCH_MAX)
             sent = committed and self._send(tick)
             for callback in tick.callbacks:
                 callback(committed)
@@ -449,14 +456,14 @@ class Engine:
     def _read_hosts(self) -> None:
         now = self.clock.now()
         feed = self._turn_away if self.committer.state == CLOSED else self._feed_host
-        for _ in range(INPUTS_MAX // HOST_CHUNK):
+        for _ in range(self._stretch * INPUTS_MAX // HOST_CHUNK):
             stored = self._current.core.stored_bytes
             count = self.hosts.drain(HOST_CHUNK, now, feed)
             self._inputs += count
             if self.hosts.has_few_senders and self._current.core.stored_bytes == stored:
                 return  # a flood that stores nothing gains nothing from a long tick, and delays other hosts by it
-            full = self._inputs >= INPUTS_MAX or self.hosts.is_flooded
-            if count < HOST_CHUNK or full or self.clock.now() >= now + HOST_READ_MAX:
+            full = self._inputs >= self._stretch * INPUTS_MAX or self.hosts.is_flooded
+            if count < HOST_CHUNK or full or self.clock.now() >= now + self._stretch * HOST_READ_MAX:
                 return
 
     def _feed_host(self, channel: bytes, number: int, frame: UpFrame) -> None:
