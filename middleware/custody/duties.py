@@ -1,9 +1,9 @@
 """The decision whether a station does its duties, or *stands aside* (docs/internals/failover.md, "Standing aside").
 
-A station reports its worst `Ailment` in its CLAIMS. It stands aside while a peer reports a lesser one, and then counts
-as down for every duty: `custody.failover` sends its hosts away, and all other parts ask `PeerState.is_on_duty`. The
-fittest station thus never stands aside, so a lone station, or a group that ails as a whole, goes on serving. The only
-exception is a station that hears no peer, and so has nothing to compare itself with.
+A station reports its worst `Ailment` in its CLAIMS. It stands aside while a peer reports a lesser one and keeps up with
+its log. It then counts as down for every duty: `custody.failover` sends its hosts away, and all other parts ask
+`PeerState.is_on_duty`. The fittest station never stands aside, so a lone station, or a group that ails as a whole, goes
+on serving. The only exception is a station that hears no peer, and so has nothing to compare itself with.
 
     ON DUTY --a peer is fitter, for the onset time--> ASIDE
     ASIDE --well and up to date, for `Standing.patience`--> ON DUTY
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from roamcast.middleware.custody.isolation import Isolation
 from roamcast.middleware.model.fitness import Ailment, Fitness, Standing
+from roamcast.middleware.model.rows import Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.station import StationState
@@ -46,6 +47,8 @@ class Duties:
         """The monotonic time since which the station has had a reason to stand aside, or to return."""
         self._missing: dict[int, int] = {}
         """What the peers had stored and this station had not, when it was last found to lag."""
+        self._goals: dict[int, tuple[int, Vector, bool]] = {}
+        """By peer: a time, this station's DELIV at that time, and whether the peer has reached the last one in time."""
 
     @property
     def is_aside(self) -> bool:
@@ -57,8 +60,10 @@ class Duties:
         own = Fitness(self._ailment(is_stopping), self.sync)
         if self.is_aside:
             self._consider_return(own)
-        else:
+        elif own.ailment:
             self._consider_standing_aside(own)
+        else:
+            self._change_since, self._goals = None, {}
         self.station.fifo.set_fitness(Fitness(own.ailment, own.sync, self.is_aside))
 
     def _ailment(self, is_stopping: bool) -> Ailment:
@@ -77,11 +82,24 @@ class Duties:
         return Ailment.SLOW_DISK if self.is_disk_slow else Ailment.NONE
 
     def _reports(self) -> list[Fitness]:
-        """Return the recent reports of the peers. They also age while this station waits for its own disk."""
+        """Return the recent reports of the peers that could admit this station's hosts."""
         station, fifo = self.station, self.station.fifo
-        oldest = station.now - station.settings.down_after - 2 * self.sync
-        reports = (fifo.reports.get(peer) for peer in fifo.holders if peer not in fifo.disconnected)
-        return [report for at, report in filter(None, reports) if at > oldest]
+        oldest = station.now - station.settings.down_after - 4 * self.sync  # they also age during own commits
+        peers = [peer for peer in fifo.holders if peer not in fifo.disconnected and self._keeps_up(peer, oldest)]
+        return [report for at, report in filter(None, map(fifo.reports.get, peers)) if at > oldest]
+
+    def _keeps_up(self, peer: int, oldest: int) -> bool:
+        """Return whether a peer stores what is delivered here, and has not needed since the time `oldest` for that."""
+        # Suppose that the other station of a pair is well, but does not hear this one. It lacks what the hosts here
+        # have received, and so cannot admit them. If this station stood aside for it, nobody would serve them.
+        station = self.station
+        stored = station.fifo.stored_by.get(peer, {})
+        since, goal, was_in_time = self._goals.get(peer, (station.now, (), True))
+        if all(stored.get(slot, 0) >= n for slot, n in enumerate(goal)):
+            if station.now > since or not goal:
+                self._goals[peer] = station.now, station.vector(), since > oldest
+            return self._goals[peer][2]
+        return was_in_time and since > oldest
 
     def _is_outdone(self, own: Fitness) -> bool:
         """Return whether hosts are better served by a peer."""

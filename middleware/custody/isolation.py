@@ -8,6 +8,7 @@ copy needs no peer, and is never isolated. Nor is a station of a pair (`custody.
 
 from __future__ import annotations
 
+from roamcast.middleware.model.fitness import FIT
 from roamcast.middleware.state.station import StationState
 
 SYNCS_PER_ANSWER = 2
@@ -43,6 +44,13 @@ class Isolation:
         elif was_isolated and not self.is_isolated:
             station.notice("info", "isolation-ended")
 
+    def _sync_of(self, peer: int) -> int:
+        """Return the time that a peer needs for a commit, unless it has been silent for longer than that explains."""
+        station = self.station
+        at, report = station.fifo.reports.get(peer, (0, FIT))
+        is_current = station.now - at < 2 * (station.settings.isolation_timeout + SYNCS_PER_ANSWER * report.sync)
+        return report.sync if is_current and peer not in station.fifo.disconnected else 0
+
     def _lacks_peers(self) -> bool:
         station = self.station
         fifo = station.fifo
@@ -57,8 +65,7 @@ class Isolation:
             return False
         # Suppose that every sync in the group takes 4 s. With a fixed timeout, each station would find its peers
         # silent, and all hosts would be sent away although their messages were about to be confirmed.
-        syncs = (fifo.reports[peer][1].sync for peer in fifo.peers if peer in fifo.reports)
-        pace = SYNCS_PER_ANSWER * max(fifo.fitness.sync, max(syncs, default=0))
+        pace = SYNCS_PER_ANSWER * max([fifo.fitness.sync, *map(self._sync_of, fifo.peers)])
         timeout = station.settings.isolation_timeout + max(pace, *map(fifo.timing.allowance, fifo.peers))
         heard_at = max(self._started_at, *(fifo.last_heard.get(peer, 0) for peer in fifo.peers))
         self.hears_nobody = now - heard_at >= max(timeout, 2 * station.settings.heartbeat)

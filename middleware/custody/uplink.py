@@ -87,6 +87,8 @@ by `TIMESTAMP_STEP`. Otherwise the station sets it, so that a faulty host cannot
 TIMESTAMP_STEP = MS
 OVERDUE = 86_400 * SECOND
 """A message that arrives expired gets an expiry this far in the past, so that slower clocks agree."""
+ASKS_AGAIN_WITHIN = 8 * SECOND
+"""The longest time between two PINGs of one drain. An earlier PING says nothing about what a push has announced."""
 OUT_OF_REACH = 1 << 40
 """Added to `Pong.end` while the end is not known. An agent keeps the lowest that it is told."""
 FOREIGN_WILDCARDS = ("+", "#", ">")
@@ -243,7 +245,9 @@ class Uplink:
         # Suppose that a peer has a message for this host, and has woken it. If this station has a full disk, or is
         # still fetching that entry, the host's drain would be complete without the message, and no further push comes.
         station, fifo = self.station, self.station.fifo
-        session.missing = fifo.missing(station.now, session.missing if fifo.can_store else {})
+        is_asking_again = station.now - session.ponged_at < ASKS_AGAIN_WITHIN + 4 * fifo.fitness.sync
+        session.missing = fifo.missing(station.now, session.missing if is_asking_again and fifo.can_store else {})
+        session.ponged_at = station.now
         return not (session.missing or self._isolation.hears_nobody or fifo.awaits_reports(station.now))
 
     def _passed(self, record: Record) -> tuple[tuple[int, int], ...]:

@@ -16,6 +16,7 @@ from __future__ import annotations
 import heapq
 
 from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.model.fitness import FIT, Ailment
 from roamcast.middleware.model.rows import PRESENCE, Kind, Row
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
@@ -46,7 +47,7 @@ class Presence:
         self._down: set[int] = set()
         """The silent stations whose hosts have been scheduled."""
         self._aside: list[int] = []
-        """The stations that stand aside, whose hosts have been scheduled too."""
+        """The stations that have given up publishing, whose hosts have been scheduled too."""
         self._was_enabled = False
 
     def configured(self) -> None:
@@ -140,7 +141,7 @@ class Presence:
         for host in left:
             self._schedule(host, station.now + station.settings.presence_grace)
         down = self._silent_peers()
-        aside = [peer for peer in station.fifo.peers if station.fifo.is_aside(peer, station.now)]
+        aside = list(filter(self._has_given_up, station.fifo.peers))
         for slot in sorted((down - self._down) | set(aside).difference(self._aside)):
             self._schedule_hosts_of(slot, station.settings.presence_grace + self._rank() * RETRY)
         self._down, self._aside = down, aside
@@ -151,6 +152,11 @@ class Presence:
             if self._due.get(host) == due:
                 del self._due[host]
                 self._check(host)
+
+    def _has_given_up(self, peer: int) -> bool:
+        """Return whether a peer stands aside, and its own entries may not get through."""
+        fifo = self.station.fifo
+        return fifo.is_aside(peer, self.station.now) and fifo.reports.get(peer, (0, FIT))[1].ailment > Ailment.NO_INTAKE
 
     def _stands_in_for(self, slot: int) -> bool:
         """Return whether this station publishes for the hosts of station `slot`, which is removed or silent."""

@@ -172,13 +172,13 @@ class PeerState:
         return station != self.own and now - self.last_heard.get(station, self._started_at) >= self.settings.down_after
 
     def is_aside(self, station: int, now: int) -> bool:
-        """Return whether `station` leaves its duties to others. A far station repeats that, but may not revoke it."""
+        """Return whether `station` leaves its duties to others. It repeats that, so an old report does not count."""
         if station == self.own:
             return self.fitness.is_aside
         if station not in self.reports:  # a repaired gateway has its role while it only fetches its snapshot
             return station in self.view_exchange.view.joining
         at, report = self.reports[station]
-        return report.is_aside and (station not in self.place.far or now - at < self.settings.down_after)
+        return report.is_aside and now - at < self.settings.down_after + 4 * report.sync
 
     def is_on_duty(self, station: int, now: int) -> bool:
         """Return whether anything may be left to `station`, or wait for it: it is live, and does not stand aside."""
@@ -186,7 +186,7 @@ class PeerState:
 
     def awaits_reports(self, now: int) -> bool:
         """Return whether this station has just started, and knows nothing yet about peers that may be running."""
-        return not self.reports and not all(self.is_silent(peer, now) for peer in self.peers)
+        return not self.reports and not all(self.is_silent(peer, now) for peer in self.holders)
 
     def leader(self, group: tuple[int, ...], now: int) -> int:
         """Return the gateway in `group` that should forward, or 0 if all are silent.

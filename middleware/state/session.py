@@ -100,12 +100,18 @@ class HostSession:
     """The last `Pong.stable`."""
     missing: Mapping[int, int] = field(default_factory=dict)
     """The entries of peers for want of which the last PONG has named no end (`PeerState.missing`)."""
+    ponged_at: int = 0
+    """The monotonic time of that PONG."""
 
     # ---- changed by `delivery.presence` ----
     order: int = 0
     """The join order of the host's incarnation."""
     published_online: bool = False
     """True once the host has been published as online."""
+
+    # ---- changed by `station.absence_watch` ----
+    probed_at: int = 0
+    """The monotonic time of the last ASK for a sign of life."""
 
     # ---- changed by `delivery.downlink` ----
     served_bytes: int = 0

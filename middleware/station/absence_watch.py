@@ -8,8 +8,8 @@ A host is examined only after an event that can make it so:
 - A time has come that an earlier examination has named, such as the end of the silence that a session is allowed.
 
 An idle group therefore examines nobody. There are two consequences. An absent host that still has a session is
-published as offline. If the driver has asked for them, the hosts for which this station is responsible go into `found`,
-as candidates for a push wake-up.
+asked for a sign of life, and is otherwise published as offline. If the driver has asked for them, the hosts for which
+this station is responsible go into `found`, as candidates for a push wake-up.
 
 Events are collected for one *round*. The recipients of a broadcast or a topic can be the whole fleet, so each round
 takes only a share of them, and the audiences take turns. Times are monotonic microseconds.
@@ -23,17 +23,20 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from roamcast.middleware.delivery.presence import Presence
-from roamcast.middleware.delivery.subscriptions import Subscriptions
+from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
+from roamcast.middleware.model.host_frames import Ask
 from roamcast.middleware.model.rows import PRESENCE, wildcard_of
 from roamcast.middleware.model.settings import SECOND, earliest
+from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.station.absence import OVERDUE_AFTER, PRECISION, Absence, Absences
 
 SHARED_PER_ROUND: Final = 250
 """The recipients of broadcasts and topics that one round examines."""
 HOSTS_PER_TICK: Final = 50
 """The hosts that one tick examines. Each may cost a few reads of the backlog."""
+PROBE_TIMEOUT: Final = 5 * SECOND
+"""The time that a silent host has to answer ASK, besides that of this station's commits."""
 STALL: Final = 2 * SECOND
 """The lateness of a round from which this station may have been the silent one."""
 
@@ -41,11 +44,12 @@ STALL: Final = 2 * SECOND
 class AbsenceWatch:
     """The schedule of examinations at one station. It is idle without presence and without `report`."""
 
-    def __init__(self, absences: Absences, presence: Presence, subscriptions: Subscriptions) -> None:
+    def __init__(self, absences: Absences, sessions: Sessions) -> None:
         self.station = absences.station
         self._absences = absences
-        self._presence = presence
-        self._subscribers = subscriptions.subscribers
+        self._presence = sessions.presence
+        self._subscribers = sessions.subscriptions.subscribers
+        self._sessions_of = sessions.downlink.sessions_of
         self.found: deque[int] = deque()
         """The absent hosts for which this station is responsible. The driver takes them out."""
         self._is_reporting = False
@@ -66,7 +70,7 @@ class AbsenceWatch:
         self._round: dict[int, bool] = {}
         """The hosts that the current round has yet to examine, each with whether its own timer is the cause."""
         self._round_at = 0
-        self._stalled_at: int | None = None
+        self._stalled_at = 0
         self._on_duty: object = None
         """What the responsibility for hosts has last depended on."""
 
@@ -83,6 +87,7 @@ class AbsenceWatch:
         """Fill `found` from now on. All hosts are examined, as if the whole log were new."""
         self._is_reporting = True
         self._addressed[EVERYBODY] = None
+        self.station.moved.clear()  # a new core has just learnt of every host
 
     def look_again(self, host: int, at: int) -> None:
         """Examine a host at the time `at`, unless it is due earlier."""
@@ -103,7 +108,8 @@ class AbsenceWatch:
             self._noted = last
         if station.moved:
             for host in station.moved if self._is_active else ():
-                self.look_again(host, station.now)
+                if self._is_reporting or self._sessions_of(host):
+                    self.look_again(host, station.now)
             station.moved.clear()
 
     # ---- rounds ----
@@ -197,21 +203,32 @@ class AbsenceWatch:
             if not was_due or absence.session is None or absence.has_messages() is not False:
                 self.look_again(host, absence.absent_from)
             return
-        if absence.session is not None and self.station.topics.presence:
-            self._check_presence(host, absence)
+        if absence.session is not None:
+            self._follow_session(absence.session, absence)
         if self._is_reporting and self._absences.is_responsible(host, now):
             self.found.append(host)
 
-    def _check_presence(self, host: int, absence: Absence) -> None:
-        station, session = self.station, absence.session
-        assert session is not None
-        # Suppose that this station sends a message, and then stands still for 20 s. The host's answer waits unread.
-        judged_from = max(
-            session.last_received_at + station.settings.presence_grace,
-            0 if self._stalled_at is None else self._stalled_at + OVERDUE_AFTER,
-        )
+    def _follow_session(self, session: HostSession, absence: Absence) -> None:
+        """Keep examining a silent session with overdue messages, because its next frame is no event."""
+        now, host = self.station.now, session.host_id.number
         has_messages = self._absences.as_far_as_sent(absence).has_messages()
-        if has_messages is None or (has_messages and station.now < judged_from):
-            self.look_again(host, max(station.now, judged_from))
-        elif has_messages:
+        if has_messages is not False:
+            self.look_again(host, now + OVERDUE_AFTER if has_messages else now)
+        if has_messages and self.station.topics.presence:
+            self._probe(session)
+
+    def _probe(self, session: HostSession) -> None:
+        """Publish the host as offline unless it answers. Silence alone may mean that an idle agent saves its radio."""
+        station = self.station
+        # Suppose that this station asks, and then stands still. The host's answer waits unread, so it asks again.
+        if session.probed_at <= session.last_received_at or session.probed_at < self._stalled_at:
+            session.probed_at = station.now
+            station.send_to_host(session.channel, Ask(session.epoch))
+        judged_at = max(
+            session.probed_at + PROBE_TIMEOUT + 2 * station.fifo.fitness.sync,
+            session.last_received_at + station.settings.presence_grace,
+        )
+        if station.now < judged_at:
+            self.look_again(session.host_id.number, judged_at)
+        else:
             self._presence.has_vanished(session)

@@ -142,7 +142,7 @@ class StationCore:
         caches = (self.expiry, self.presence, self.quotas)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
         self._absences = Absences(station, self.places)
-        self._watch = AbsenceWatch(self._absences, self.presence, self.subscriptions)
+        self._watch = AbsenceWatch(self._absences, self.sessions)
         self.reservation = Reservation(station, dict(image.reserved))
         self.sponsor = Sponsor(station)
         self.joining_station = JoiningStation(station, bool(image.rows)) if station.view.sponsor else None
@@ -278,7 +278,7 @@ class StationCore:
             self._routine_view = None
             self.admission.hello(channel, host, frame)
             self._delivery.run_and_admit()
-        elif isinstance(frame, Seen):
+        elif isinstance(frame, Seen) and channel not in station.channels:  # in a session, it is only a sign of life
             self._routine_view = None
             self.admission.seen(channel, frame)
         else:

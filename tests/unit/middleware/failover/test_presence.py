@@ -6,10 +6,11 @@ import pytest
 
 from roamcast.middleware.fifo_broadcast.layout import Layout
 from roamcast.middleware.mobile_host.state import AgentImage
-from roamcast.middleware.model.host_frames import Ack, Ping
+from roamcast.middleware.model.host_frames import Ack, Ping, Seen
 from roamcast.middleware.model.rows import PRESENCE, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.absence import OVERDUE_AFTER
+from roamcast.middleware.station.absence_watch import PROBE_TIMEOUT
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import Group, entries, nothing
 from tests.unit.middleware.failover.operations import lose
@@ -220,7 +221,7 @@ def test_a_host_that_has_vanished_is_offline_once_a_message_is_overdue_but_not_w
     bob.misses = (object,)
     net.run(60 * SECOND)
     send(writer)
-    net.run(OVERDUE_AFTER - SECOND)
+    net.run(OVERDUE_AFTER + PROBE_TIMEOUT - SECOND)
     assert not is_offline(net, bob)
     net.run(2 * SECOND)
     assert is_offline(net, bob) and not is_offline(net, writer)
@@ -228,8 +229,11 @@ def test_a_host_that_has_vanished_is_offline_once_a_message_is_overdue_but_not_w
     net.wait_for(lambda: bob.got[-1] == "m" and not is_offline(net, bob))
 
 
-def test_a_host_whose_application_is_slow_to_acknowledge_stays_online(net):
+@pytest.mark.parametrize("idle_s", [0, 100])
+def test_a_host_whose_application_is_slow_to_acknowledge_stays_online(net, idle_s):
+    """After a pause, an agent does not ping for a lone message."""
     watcher, bob = watch(net, 2, bob=1)
+    net.run(idle_s * SECOND)
     bob.acknowledges = False
     watcher.send("m", to="bob")
     net.run(120 * SECOND)
@@ -243,7 +247,8 @@ def test_a_station_that_has_stood_still_does_not_take_its_hosts_for_silent(net):
     net.run(100 * SECOND)
     bob.acknowledges = False
     writer.send("m", to="bob")
-    net.run(SECOND)
+    bob.misses = (Seen, Ack, Ping)  # they wait unread
+    net.run(OVERDUE_AFTER + SECOND)
     net.now += 20 * SECOND
     net.tick(1)
     assert not is_offline(net, bob)

@@ -12,10 +12,11 @@ from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import DataBatch
+from roamcast.middleware.model.station_frames import DataBatch, Snapshot
 from roamcast.middleware.station.core import StationCore
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import Group, either, entries, nothing
+from tests.unit.middleware.membership.conftest import Membership
 
 
 def fill(net, slot, ails=True):
@@ -268,3 +269,127 @@ def test_a_gateway_that_only_fetches_its_snapshot_leads_nowhere():
     fifo = net.cores[1].station.fifo
     fifo.hear(3, net.now)  # its sponsor gets its requests
     assert fifo.leader((3, 1), net.now) == 1
+
+
+@pytest.mark.parametrize(("slots", "options"), [((1, 2), {}), ((1, 2, 3), {"copies": 1})])
+@pytest.mark.parametrize("ail", [slow_down, run_low])
+def test_hosts_are_not_sent_to_a_peer_that_does_not_hear_this_station(slots, options, ail):
+    net = Group(*slots, **options)
+    ada, bob = net.attach(ada=1, bob=1)
+    if 3 in slots:
+        net.kill(3)
+    deafen(net, 2)
+    net.run(20 * SECOND)
+    ada.send("m", to="bob")
+    net.wait_for(lambda: bob.got == ["m"])
+    ail(net, 1)
+    net.run(300 * SECOND)
+    assert bob.station is not None, aside(net)
+
+
+def test_hosts_are_not_sent_to_a_peer_that_is_still_catching_up():
+    net = Group(1, 2)
+    ada, bob = net.attach(ada=1, bob=1)
+    fill(net, 2)
+    ada.send("m", to="bob")
+    net.wait_for(lambda: bob.got == ["m"])
+    fill(net, 2, False)
+    net.lose = entries(to=2)  # a long backlog on a thin link
+    net.run(5 * SECOND)
+    assert aside(net) == [2]
+    slow_down(net, 1)
+    net.run(60 * SECOND)
+    assert bob.station is not None, aside(net)
+
+
+@pytest.mark.parametrize("has_pinged", [False, True])
+def test_an_old_ping_does_not_let_a_later_drain_end_without_its_message(has_pinged):
+    net = Group(1, 2, 3)
+    ada, bob = net.attach(ada=2, bob=1)
+    net.run(100 * SECOND)
+    net.hold = entries(to=1)
+    ada.send("first", to="ada")
+    net.run(SECOND)
+    if has_pinged:
+        bob.do(lambda core: core.session.ping())  # a keep-alive at a moment of lag
+    net.release()
+    net.run(60 * SECOND)
+    net.hold = entries(to=1)
+    ada.send("for bob", to="bob")
+    net.run(2 * SECOND)
+    assert ada.receipts[2] == "stored" and not bob.got
+    assert not has_backlog_arrived(net, bob)
+
+
+@pytest.mark.parametrize("sync_s", [0, 60])
+def test_the_last_report_of_a_dead_station_does_not_delay_isolation(sync_s):
+    net = Group(1, 2, 3, 4)
+    (bob,) = net.attach(bob=1)
+    net.tick(4, lambda core: core.set_disk_pace(sync_s * SECOND, False))  # one commit has hung, then it dies
+    net.run(2 * SECOND)
+    net.kill(4)
+    net.run(600 * SECOND)
+    net.lose = lambda source, target, frame: 1 in (source, target)
+    begin = net.now
+    net.run(400 * SECOND, lambda: bob.station in (2, 3))
+    assert (net.now - begin) // SECOND < 10
+
+
+def test_a_host_without_a_token_stays_online_at_a_station_that_stands_aside():
+    net = Group(1, 2, 3)
+    configure(net, presence=True)
+    (bob,) = net.attach("bob", bob=1)
+    bob.hellos.clear()
+    slow_down(net, 1)
+    net.run(30 * SECOND)
+    assert not bob.hellos
+
+
+def test_an_outdated_report_of_standing_aside_does_not_make_a_live_host_offline():
+    net = Group(1, 2, 3)
+    configure(net, presence=True)
+    (bob,) = net.attach(bob=2)
+    run_low(net, 1)
+    net.run(20 * SECOND)
+    net.lose = lambda source, target, frame: {source, target} == {1, 2}
+    run_low(net, 1, False)
+    net.run(20 * SECOND)
+    assert not aside(net)
+    bob.move(1)
+    net.wait_for(lambda: bob.station == 1)
+    bob.hellos.clear()
+    net.run(30 * SECOND)
+    assert not bob.hellos
+
+
+def test_the_healthy_survivor_wakes_sleepers_although_its_peer_is_full():
+    net = Group(1, 2, 3)
+    ada, bob = net.attach(ada=2, bob=2)
+    bob.suspend()
+    fill(net, 1)
+    net.run(5 * SECOND)
+    ada.send("m", to="bob")
+    net.kill(3)
+    ada.send("n", to="bob")
+    net.run(30 * SECOND)
+    assert responsible(net, bob) == [2]
+
+
+def test_a_full_log_beside_a_dead_station_sends_nobody_away():
+    net = Group(1, 2, 3, retain_rows=40)
+    (a,) = net.attach(a=1)
+    net.kill(3)
+    for _ in range(100):
+        a.send("m")
+        net.run(200 * MS)
+    assert not aside(net)
+
+
+def test_a_drain_ends_at_a_lone_station_while_a_second_one_copies_its_store():
+    net = type("Joinable", (Membership, Group), {})(1)
+    (bob,) = net.attach(bob=1)
+    assert has_backlog_arrived(net, bob)
+    net.lose = lambda source, target, frame: isinstance(frame, Snapshot)  # a large backlog takes this long
+    net.join(1, 2)
+    net.run(60 * SECOND)
+    assert bob.station == 1 and has_backlog_arrived(net, bob)

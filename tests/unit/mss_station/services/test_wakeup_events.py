@@ -118,6 +118,19 @@ def test_a_host_is_reported_however_late_and_wherever_it_becomes_absent(scene, s
     assert service.reports == [("bob", True)]
 
 
+def test_a_reported_host_that_pings_and_freezes_again_is_reported_again():
+    scene = Scene()
+    service = Service(scene.net, interval=40 * SECOND)
+    scene.bob.attach(2, ping_s=240)
+    scene.bob.ack()
+    scene.writer.write(b"m", to="bob")
+    service.run(70 * SECOND)
+    scene.bob.transmit(Ping(scene.bob.last_epoch, scene.bob.cursor))
+    assert len(service.reports) == 1
+    service.run(OVERDUE_AFTER + SECOND)
+    assert len(service.reports) == 2
+
+
 def test_a_message_that_moves_to_the_backlog_at_once_is_reported():
     scene = Scene(spool_grace=0, collect_rows=1)
     service = Service(scene.net)
@@ -215,4 +228,9 @@ def test_no_report_is_missed_that_a_search_of_all_hosts_would_find(seed, run):
         act(rng.choice(hosts), rng.choice(net.slots))
         for _ in range(rng.choice([0, 1, 3, 20])):
             check()
-    assert any(service.reports for service in services.values())
+    hosts[0].misses = ()
+    hosts[0].boot(1)
+    hosts[1].suspend()
+    hosts[0].send("last", hosts[1].name)
+    for _ in range(20):
+        check()
