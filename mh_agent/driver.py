@@ -55,6 +55,7 @@ from roamcast.transport.wire.cbor import encode
 from roamcast.transport.wire.properties import MessageKey
 
 SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so a timer's clock is read at least this often
+THAW_MS: Final = 200
 POLL_S: Final = 0.05
 NEVER: Final = 1 << 62
 REPAIR_INTERVAL: Final = SECOND
@@ -522,6 +523,10 @@ class Driver:
         pending = self._pending
         left_ms = (self._sleep_until - clock.now() + 999) // 1_000
         self._link.wait(None if self._sleep_until == NEVER else min(SLEEP_MS_MAX, max(0, left_ms)))
+        # After a freeze, this thread may run before the one that reads the socket. An answer that has arrived long ago
+        # would then count as missing.
+        if clock.now() - self._sleep_until > SECOND and self.core.session.liveness.awaits_pong:
+            self._link.wait(THAW_MS)
         with self._mutex:
             self._woken = False
             events, frames, lost = self._link.read()
