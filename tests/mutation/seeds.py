@@ -95,7 +95,7 @@ KILLS = (
     Kill("base_newest", "mixed", 19, "rows differ", NO_FAMILY),
     Kill("number_late", "mixed", 8, "lost", HOST_CRASHES),
     Kill("cursor_late", "upgrade", 1, "twice", {**HOST_CRASHES, **TOKENLESS}),
-    Kill("buffer_kept", "mixed", 3, "twice", {**HANDOFFS, "lazy": 1.0}),
+    Kill("buffer_kept", "mixed", 1, "twice", {**HANDOFFS, "lazy": 1.0}),
     Kill("claim_c_old", "mixed", 1, "state lost", {**ABSENCES, "storm": 0.7, "radio_loss": 0.1}),
     Kill("token_given_ignored", "failover", 1, "order"),
     Kill("lifetime_ignored", "ttl", 14, "late"),
@@ -105,20 +105,20 @@ KILLS = (
     Kill("hole", "upgrade", 8, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
-    Kill("disk:PutRow", "mixed", 2, "false rollback", NO_FAMILY),
+    Kill("disk:PutRow", "mixed", 1, "false rollback", NO_FAMILY),
     Kill("late:PutRow", "mixed", 15, "false rollback", NO_FAMILY),
     Kill("unknown_run_accepted", "rollback", 19, "silent loss", {}),
     Kill("receipts_unproven", "rollback", 27, "silent loss", {}),
     Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
     Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
-    Kill("disk:PutHostState", "mixed", 10, "order", NO_FAMILY),
+    Kill("disk:PutHostState", "mixed", 1, "false rollback", NO_FAMILY),
     Kill("disk:DropRecord", "mixed", 1, "no quiescence", NO_FAMILY),
     Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "false rollback", {**NO_FAMILY, "crashes_count": 10}),
-    Kill("split:PutRecord", "upgrade", 89, "no quiescence", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("split:PutRecord", "upgrade", 46, "lost", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
-    Kill("agent-disk:Queued", "mixed", 19, "order", NO_FAMILY),
+    Kill("agent-disk:Queued", "mixed", 5, "state lost", NO_FAMILY),
     Kill("agent-late:Queued", "mixed", 19, "order", NO_FAMILY),
     Kill("agent-disk:Sent", "mixed", 9, "state lost", NO_FAMILY),
     Kill("agent-disk:Acked", "mixed", 6, "state lost", NO_FAMILY),
@@ -138,7 +138,7 @@ KILLS = (
     Kill("p_sum", "topics", 8, "logs do not drain", NO_FAMILY),
     # Retained messages are durable.
     Kill("disk:PutLast", "topics", 1, "no quiescence", NO_FAMILY),
-    Kill("late:PutLast", "topics", 19, "logs do not drain", {**NO_FAMILY, "crashes_count": 10}),
+    Kill("late:PutLast", "topics", 8, "logs do not drain", {**NO_FAMILY, "crashes_count": 10}),
     # These faults leave a stored reference to a missing payload, so the station cannot restart.
     Kill("disk:SpoolTrim", "upgrade", 1, "KeyError", REPLAYS, raised_in="spools.py"),
     Kill("disk:PutItems", "topics", 203, "KeyError", NO_FAMILY, raised_in="retained.py"),
@@ -154,7 +154,7 @@ KILLS = (
     Kill("disk:DropHeld", "group", 3, "no quiescence", {**DRAINS, "crash_per_effect": 0.02}),
     # Stations in clusters.
     Kill("own_for_all", "composite", 1, "not stable"),
-    Kill("stable_for_all", "composite", 1, "not known stable"),
+    Kill("stable_for_all", "composite", 3, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
     Kill("any_mark", "composite", 60, "not stable"),
     # Live messages among durable ones.
