@@ -163,6 +163,7 @@ class Hosts:
 
         Raises:
             ControlError: The station is stopped or does not answer.
+            NotNow: The station cannot store or is cut off, so it may lack messages. Ask another.
         """
         found = check_answer(ask(self._path, {"command": "hosts waiting"}))["hosts"]
         return tuple(sorted((Waiting(**host) for host in found), key=lambda host: host.name))

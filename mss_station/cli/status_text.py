@@ -62,6 +62,8 @@ def _station_lines(status: Json) -> Iterator[str]:
     if refusal is None and not status["health"]["ready"]:
         refusal = status["health"]["text"]
     yield "messages from hosts: " + ("accepted" if refusal is None else printable(f"not accepted: {refusal}"))
+    if store["state"] == "closed":
+        yield "the store is closed, so the lines below may lack host names and settings; ask another station"
     yield (
         f"store {store['state']}: database {format_bytes(store['log_bytes'])}, "
         f"write-ahead log {format_bytes(store['wal_bytes'])}, {format_bytes(store['free_bytes'])} free on disk, "

@@ -215,8 +215,10 @@ class CommandHandlers:
 
     def _core_for_enrolment(self, unanswered: Sequence[str] = ()) -> StationCore:
         core = self._engine.core
-        reason = core.backpressure_reason() or self._engine.committer.reason
-        if reason is not None:
+        if (reason := self._engine.backpressure_reason()) is not None:
+            advice = "; use another station" if self._registry.stations() else ""
+            raise NotNow(f"no host can be enrolled now: {reason}{advice}")
+        if (reason := core.backpressure_reason()) is not None:
             if not self._engine.is_linked:
                 reason += f"; missing: {', '.join(peer.id for peer in self._registry.stations())}; try again later"
             raise NotNow(f"no host can be enrolled now: {reason}")

@@ -114,9 +114,11 @@ class StatusReport:
     def _collect(self) -> Json:
         """Return the status without its lists of hosts."""
         engine, handshakes = self._engine, self._listeners.handshakes
+        totals = engine.core.inspect().totals(engine.wall())
         return {
             **self.collect_group(),
-            **engine.core.inspect().totals(engine.wall()),
+            **totals,
+            "uplinks": engine.committer.reason or totals["uplinks"],  # the core of a closed store is told nothing
             "health": self._sampler.health().to_json(),
             "limited_senders": engine.core.limited_senders(),
             "topics": engine.core.topic_totals(),

@@ -6,7 +6,10 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.station.absence import Absence
+from roamcast.mss_station.errors import NotNow
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.control_server import Client
@@ -42,6 +45,9 @@ class WaitingHosts:
         return None if data is None else decode_item(data).expires
 
     def _start_scan(self, client: Client, request: Json) -> None:
+        engine = self._engine
+        if engine.committer.state == CLOSED or engine.core.standing.cause >= Ailment.CANNOT_STORE:
+            raise NotNow("this station may lack the latest messages; ask another, and check `mss-station health` here")
         self._scans.add(client, self._scan(client, deque(self._engine.core.absences().hosts())))
 
     def _scan(self, client: Client, remaining: deque[int]) -> Iterator[None]:

@@ -29,6 +29,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from examples.support.cluster import Cluster, Station
 from roamcast.mh_agent import Agent, Message, Presence
 from roamcast.middleware.errors import Error
+from roamcast.mss_station import NotNow
 from roamcast.mss_station.store import STORE_NAME
 from tests.support import incoming_links, machine_faults
 from tests.support.small_volume import fill
@@ -247,6 +248,21 @@ class Story:
         with Agent(file) as newcomer:
             converse(self.group.agent("unopened"), newcomer, 1)
 
+    def check_refusals(self, station: Station) -> None:
+        """Check that a station with a failed store says so, and gives no answer that may be wrong."""
+        cause = station.admin.health().text
+        for request, remedy in (
+            (station.admin.hosts.waiting, "ask another"),
+            (lambda: station.admin.hosts.enrol("refused"), cause),
+        ):
+            try:
+                request()
+            except NotNow as error:
+                assert remedy in str(error), error
+            else:
+                raise AssertionError(f"{request} was answered")
+        assert station.status()["uplinks"] == cause
+
     def recovery(self, station: Station) -> None:
         """Check that the station serves again, and that nothing comes twice."""
 
@@ -296,6 +312,8 @@ def tell(home: Path, ailment: str, volume: Path | None = None) -> dict[str, floa
         with AILMENTS[ailment](group, s3), ThreadPoolExecutor(len(DUTIES)) as pool:
             began = time.monotonic()
             seconds = dict(zip(DUTIES, pool.map(timed, DUTIES), strict=True))
+            if ailment in ("full-disk", "failing-disk", "locked-store"):
+                story.check_refusals(s3)
         story.recovery(s3)
         assert len(re.findall(r"stands-aside\b(?!-)", s3.output())) <= 2, "the station does not flap"
         return seconds
