@@ -242,6 +242,8 @@ class CommandHandlers:
         id, successor = str(request["id"]), request.get("heir")
         try:
             if request["lost"]:
+                if not request["force"]:
+                    self._check_had_time_to_link(id)
                 done = self._retirement.declare_lost(id, bool(request["release"]), bool(request["force"]))
             else:
                 done = self._retirement.retire(id, None if successor is None else str(successor))
@@ -250,6 +252,13 @@ class CommandHandlers:
                 raise StationStarting(str(error)) from error
             raise
         answer_when_durable(self._engine, client, {"done": done})
+
+    def _check_had_time_to_link(self, id: str) -> None:
+        """Raise StationStarting if the peer `id` may only seem unreachable because this station has just started."""
+        peer, engine = self._registry.peer(id), self._engine
+        is_early = engine.clock.now() < self._started_at + min(self._registry.settings().down_after, STARTING)
+        if is_early and peer is not None and not engine.is_reachable(peer.slot):
+            raise StationStarting(f"this station has only just started, and {id} may still be running; try again")
 
     def _invite(self, client: Client, request: Json) -> None:
         token = self._sponsor.invite(int(request["valid"]))

@@ -76,6 +76,19 @@ def test_a_command_waits_until_the_join_is_complete(group: Cluster, line: str, a
     assert run_during(line, new, group.station(absent).spawn, monkeypatch) == 0
 
 
+def test_a_peer_is_not_declared_lost_before_it_had_time_to_link(tmp_path: Path, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(client, "START_WAIT_S", 0.1)
+    with Cluster(tmp_path, 2, proxies=False) as group:
+        one, two = group.stations
+        one.admin.settings.set("down-after", "10min")
+        two.stop()
+        one.stop()
+        one.start()
+        assert run("stations retire DIR s2 --lost", one) == 3
+        assert "s2 may still be running" in capsys.readouterr().err
+        assert run("stations retire DIR s2 --lost --force", one) == 0
+
+
 def test_the_wait_ends_with_the_cause(group: Cluster, monkeypatch, capsys) -> None:
     new = group.stations[2]
     monkeypatch.setattr(client, "START_WAIT_S", 0.1)
