@@ -27,7 +27,7 @@ from roamcast.mss_station.config.holds import HoldChanged, held_number, read_hol
 from roamcast.mss_station.config.host_lists import senders_of
 from roamcast.mss_station.config.hosts import DeletedHosts, Fault, HostChange, HostRegistry
 from roamcast.mss_station.config.name_index import NameIndex
-from roamcast.mss_station.config.replacements import replaced_ids
+from roamcast.mss_station.config.replacements import replaced_in_place
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
     FAILOVER,
@@ -490,7 +490,8 @@ class ConfigRegistry:
                 continue
             record = self._records[id]
             if record.state not in schema.ENDED:
-                peers.append(self._station_info(record, replaced_ids(record, ended)))
+                replaced = replaced_in_place(record, ended, lambda each: each.stations)
+                peers.append(self._station_info(record, replaced))
                 self._peers_by_key |= dict.fromkeys(record.keys, peers[-1])
             else:
                 self._former_by_key |= dict.fromkeys(record.keys, record)

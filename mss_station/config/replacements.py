@@ -2,12 +2,13 @@
 
 Ids are never reused, so a repair makes s3.2 of s3. A station *replaces* one that is lost or retired and has a lower
 slot, if it has that station's address for stations, its key for hosts, or its id with a number. What names the old
-station then applies to the new one, unless that is named itself.
+station then applies to the new one, unless that is named itself. A route leads to a place, so it applies only if the
+address has stayed the same.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 
 from roamcast.mss_station.config.schema import ENDED, StationRecord
 from roamcast.mss_station.system.files import StationInfo
@@ -37,6 +38,14 @@ def replaced_ids(record: StationRecord, members: Sequence[StationRecord]) -> tup
         if old.state in ENDED and any(_replaces(new, old) for new in line):
             line.append(old)
     return tuple(old.id for old in line[1:])
+
+
+def replaced_in_place(
+    record: StationRecord, members: Sequence[StationRecord], address: Callable[[StationRecord], str]
+) -> tuple[str, ...]:
+    """Return those of `replaced_ids` that had the same `address`, and whose routes therefore lead to `record`."""
+    same = {old.id for old in members if address(old) == address(record)}
+    return tuple(id for id in replaced_ids(record, members) if id in same)
 
 
 def named_as(id: str, replaced: Sequence[str], named: Container[str]) -> str | None:

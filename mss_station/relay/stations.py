@@ -10,7 +10,7 @@ from pathlib import Path
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.config import schema
-from roamcast.mss_station.config.replacements import id_stem, named_as, replaced_ids
+from roamcast.mss_station.config.replacements import id_stem, named_as, replaced_in_place
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.store import read_entries
 from roamcast.mss_station.system.files import STATION_FILE
@@ -77,7 +77,8 @@ class Stations:
         endpoints = endpoints_of(records, own.name("id"), str(own.values.get("bind-hosts", "")))
         records.sort(key=lambda record: record.slot)
         for record in records:
-            if (name := named_as(record.id, replaced_ids(record, records), self._named)) is not None:
+            replaced = replaced_in_place(record, records, lambda each: each.hosts)
+            if (name := named_as(record.id, replaced, self._named)) is not None:
                 endpoints[record.id] = self._named[name]
         return endpoints | dict(self._named)
 

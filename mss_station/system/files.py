@@ -155,7 +155,7 @@ class StationInfo:
     signing_key: str
     """Ed25519 public key, hexadecimal."""
     replaces: tuple[str, ...] = ()
-    """For a peer: the ids of the stations that it replaces, newest first."""
+    """For a peer: the ids of the stations that it replaces at the same address, newest first."""
 
 
 @dataclass(frozen=True, slots=True)

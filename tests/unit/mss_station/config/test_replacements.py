@@ -12,7 +12,7 @@ from roamcast.middleware.model.config_records import Entry
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.clusters import check_members
 from roamcast.mss_station.config.known_peers import contacts_of, read_peers, write_peers
-from roamcast.mss_station.config.replacements import route_to
+from roamcast.mss_station.config.replacements import replaced_ids, route_to
 from roamcast.mss_station.config.schema import ACTIVE, LOST, RETIRED, StationRecord
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.relay import stations as relay_stations
@@ -45,18 +45,28 @@ def station(id: str, slot: int, state: str = ACTIVE, *, at: str = "", host_key: 
 )
 def test_what_a_station_replaces(tmp_path: Path, stations: list[Entry], replaced: tuple[str, ...]) -> None:
     registry = registry_of(*stations)
-    assert registry.stations()[-1].replaces == replaced
+    assert replaced_ids(registry.record(registry.stations()[-1].id), registry.members()) == replaced
     write_peers(tmp_path, contacts_of(registry))
     assert read_peers(tmp_path) == contacts_of(registry)
 
 
 def test_the_route_of_the_newest_named_station_applies() -> None:
-    (peer,) = registry_of(station("a", 1, LOST), station("a.2", 2, LOST), station("a.3", 4, at="a.2")).stations()
+    line = station("a", 1, LOST, at="a.2"), station("a.2", 2, LOST), station("a.3", 4, at="a.2")
+    (peer,) = registry_of(*line).stations()
     routes = {"b": "other"}
     assert route_to(peer, routes) == "tcp://a.2:2"
     for id in ("a", "a.2", "a.3"):
         routes[id] = f"to {id}"
         assert route_to(peer, routes) == f"to {id}"
+
+
+def test_a_replacement_at_another_address_does_not_inherit_the_way_to_the_old_one(tmp_path: Path, monkeypatch) -> None:
+    line = station("a", 1, RETIRED), station("a.2", 2)
+    (peer,) = registry_of(*line).stations()
+    assert route_to(peer, {"a": "tcp://tunnel:2"}) == "tcp://a.2:2"
+    monkeypatch.setattr(relay_stations, "read_entries", lambda directory, keys: {each.key: each for each in line})
+    (tmp_path / "station.toml").write_text('format = 1\nid = "b"\n')
+    assert relay_stations.Stations(tmp_path, {"a": "tcp://tunnel:1"}).find("/a.2") == "tcp://a.2:1"
 
 
 def test_replacements_keep_their_clusters_and_roles_in_any_order_of_arrival() -> None:
