@@ -60,6 +60,14 @@ def route_to(peer: StationInfo, routes: Mapping[str, str]) -> str:
 
 
 def newest_ids(named: Container[str], members: Sequence[StationRecord]) -> dict[str, str]:
-    """Return, by each of `named` that is among `members`, the id of the newest station for which it stands."""
-    found = ((named_as(each.id, replaced_ids(each, members), named), each.id) for each in members)
-    return {name: id for name, id in found if name is not None}
+    """Return, by each of `named` that is among `members`, the id of the station for which it stands.
+
+    That is its first replacement that is still a member, or else its newest. A later station that merely gets the old
+    address must not displace one that works.
+    """
+    found: dict[str, StationRecord] = {}
+    for each in members:
+        name = named_as(each.id, replaced_ids(each, members), named)
+        if name is not None and (name not in found or found[name].state in ENDED):
+            found[name] = each
+    return {name: record.id for name, record in found.items()}

@@ -81,6 +81,16 @@ def test_replacements_keep_their_clusters_and_roles_in_any_order_of_arrival() ->
         check_members(LAYOUT, registry.members())
 
 
+@pytest.mark.parametrize(
+    "later", [station("other", 7, at="gate"), station("gate.3", 7, RETIRED)], ids=["live", "ended"]
+)
+def test_a_later_station_does_not_displace_a_working_replacement(later: Entry) -> None:
+    members = [station("one", 1), station("gate", 2, LOST), station("spare", 4), station("two", 5)]
+    registry = registry_of(*members, station("gate.2", 6), later, set_to("clusters", LAYOUT))
+    assert registry.layout() == Layout(((1, 6, 4), (6, 4, 5)), frozenset({4}))
+    check_members(LAYOUT, registry.members())
+
+
 def test_a_replacement_that_the_layout_names_keeps_its_own_place() -> None:
     text = "north: one gate / south: gate two one.2"
     members = [station("one", 1, LOST), station("gate", 2), station("two", 4), station("one.2", 5)]
