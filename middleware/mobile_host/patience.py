@@ -65,9 +65,10 @@ class Patience:
         """Record a WELCOME. Unlike a PONG, it follows a commit, so a prompt one ends the slow period."""
         if self.answered(dialled_at, now, round_trip):
             self.reset()
-        elif self._surplus < 0:
+        elif self._surplus < 0 and self._timeouts > 1:
             # Suppose that two stations have timed out, and that the third answers just within its allowance. If that
-            # did not count, the host would abandon the new session at its first message.
+            # did not count, the host would abandon the new session at its first message. After a single timeout, the
+            # delay is that of an ordinary failover.
             self._timeouts += 1
 
     def reset(self) -> None:

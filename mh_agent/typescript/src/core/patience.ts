@@ -44,10 +44,10 @@ export class Patience {
     return isPrompt;
   }
 
-  /** Unlike a PONG, a WELCOME follows a commit. A prompt one ends the slow period, and a late one counts. */
+  /** Unlike a PONG, a WELCOME follows a commit. A prompt one ends the slow period, and a late one counts after two timeouts. */
   welcomed(dialledAt: number, roundTrip: number): void {
     if (this.answered(dialledAt, roundTrip)) this.reset();
-    else if (this.surplus < 0) this.timeouts++;
+    else if (this.surplus < 0 && this.timeouts > 1) this.timeouts++;
   }
 
   reset(): void {

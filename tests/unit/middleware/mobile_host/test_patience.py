@@ -7,7 +7,7 @@ from roamcast.middleware.mobile_host.effects import Connect
 from roamcast.middleware.model.host_frames import Pong, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.middleware.mobile_host.connection_steps import report
-from tests.unit.middleware.mobile_host.timer_steps import answer_ping, attach, next_timer, silence, state
+from tests.unit.middleware.mobile_host.timer_steps import GRANT, answer_ping, attach, next_timer, silence, state
 
 WAIT = Wait("former station", 1, 0, remaining=SECOND)
 
@@ -149,3 +149,17 @@ def test_drains_in_a_loop_let_a_slow_admission_finish(rig):
         if waited == 20:
             break
     assert (waited, rig.epoch) == (20, 4)
+
+
+def test_one_failover_in_a_pair_does_not_delay_the_next(rig):
+    rig.credential = rig.credential[:2]
+    rig.core = rig.start_core()
+    attach(rig)
+    answer_ping(rig)
+    first = seconds_to_leave(rig)
+    next_timer(rig)
+    connect(rig)
+    rig.receive(Wait("former station", 1, 0))
+    rig.receive(rig.welcome(at=-1, grant=GRANT), after=2_500_000)
+    confirm_for(rig, 20, 0)
+    assert seconds_to_leave(rig) <= first + 1

@@ -44,11 +44,11 @@ internal class Patience(private val context: Context) {
         return isPrompt
     }
 
-    /** Unlike a PONG, a WELCOME follows a commit. A prompt one ends the slow period, and a late one counts. */
+    /** Unlike a PONG, a WELCOME follows a commit. A prompt one ends the slow period, and a late one counts after two timeouts. */
     fun welcomed(dialledAt: Double, roundTrip: Double) {
         when {
             answered(dialledAt, roundTrip) -> reset()
-            surplus < 0 -> timeouts++
+            surplus < 0 && timeouts > 1 -> timeouts++
         }
     }
 
