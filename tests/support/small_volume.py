@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[2]
 
 def fill(volume: Path, keep_bytes: int = 0) -> Path:
     """Take all but `keep_bytes` of a volume with a file, and return that file."""
+    assert shutil.disk_usage(volume).total <= 256 << 20, f"{volume} is not on a small volume of its own"
     filler = volume / "other"
     with suppress(OSError), filler.open("wb", buffering=0) as file:
         while True:

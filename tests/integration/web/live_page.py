@@ -17,7 +17,6 @@ from playwright.sync_api import Page, expect
 
 from examples.support.cluster import Cluster
 from examples.support.ports import free_port
-from roamcast.middleware.model.settings import MIB
 from tests.support import incoming_links, machine_faults
 from tests.support.small_volume import fill
 from tests.support.waiting import until
@@ -65,7 +64,7 @@ def _await_failed_store(group: WatchedGroup) -> None:
 
 @contextmanager
 def full_disk(group: WatchedGroup) -> Iterator[None]:
-    assert group.volume is not None and shutil.disk_usage(group.volume).total <= 256 * MIB
+    assert group.volume is not None
     ballast = fill(group.volume)
     _await_failed_store(group)
     yield
