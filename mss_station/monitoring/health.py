@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.middleware.errors import Error
-from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring.snapshot import Peer, Snapshot
 from roamcast.mss_station.system.control import ControlConnection, Json, NotRunning
@@ -152,9 +151,9 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     needs_peer = intake.copies > 1 and snapshot.peers and not intake.may_keep_one_copy
     if intake.is_isolated or (needs_peer and not any(peer.is_up for peer in snapshot.peers)):
         yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
-    if intake.aside_for is Ailment.SLOW_DISK and snapshot.faults.slow_sync_s is not None:
+    if intake.is_aside and snapshot.faults.slow_sync_s is not None:
         yield Reason.STANDS_ASIDE, "the disk is much slower than a peer's, so hosts use other stations; check the disk"
-    elif intake.aside_for:
+    elif intake.is_aside:
         yield Reason.STANDS_ASIDE, "the station has recovered, and serves again once it has caught up and stayed well"
 
 

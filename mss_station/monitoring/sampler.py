@@ -215,7 +215,7 @@ class Sampler:
             backpressure=engine.backpressure_reason() or core.backpressure_reason(),
             is_confirmed=core.view.serving,
             is_isolated=core.is_isolated,
-            aside_for=core.standing.cause,
+            is_aside=bool(core.standing.cause),
             copies=core.copies,
             may_keep_one_copy=core.is_pair,
             has_one_copy=core.has_one_copy,

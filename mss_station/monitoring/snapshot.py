@@ -6,10 +6,12 @@ The size of a snapshot, and the cost of taking one, depend on the number of stat
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from roamcast.middleware.model.fitness import Ailment
-from roamcast.middleware.model.health_frames import HealthReport, Waiting
 from roamcast.mss_station.system.histogram import Histogram
+
+if TYPE_CHECKING:  # every short command imports this module
+    from roamcast.middleware.model.health_frames import HealthReport, Waiting
 
 Counts = tuple[tuple[str, int], ...]
 """Pairs of a name and its count."""
@@ -51,8 +53,8 @@ class Intake:
     is_confirmed: bool = True
     """Whether every station has confirmed this one as a member."""
     is_isolated: bool = False
-    aside_for: Ailment = Ailment.NONE
-    """The last ailment for which the station has left its duties to its peers, until it takes them back."""
+    is_aside: bool = False
+    """Whether the station leaves its duties to its peers."""
     copies: int = 1
     may_keep_one_copy: bool = False
     """Whether this is a station of a pair that goes on with one copy while its peer is down."""

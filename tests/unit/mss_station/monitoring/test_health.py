@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.fitness import Ailment
 from roamcast.mss_station.monitoring.health import STUCK_AFTER, Health, ProblemKind, Reason, assess
 from roamcast.mss_station.monitoring.snapshot import Faults, Intake
 from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snapshot
@@ -28,8 +27,8 @@ from tests.unit.mss_station.monitoring.snapshots import SOUTH, SOUTH_DOWN, snaps
         (Intake(wrong_clock_lead=-(10**9), awaits_peer=True), Reason.CLOCK_WRONG),
         (Intake(is_confirmed=False), Reason.UNCONFIRMED),
         (Intake(older_peers="south runs an older release", awaits_peer=True), Reason.AWAITING_UPGRADE),
-        (Intake(is_isolated=True, copies=2, aside_for=Ailment.CUT_OFF), Reason.NO_SECOND_COPY),
-        (Intake(aside_for=Ailment.CUT_OFF), Reason.STANDS_ASIDE),
+        (Intake(is_isolated=True, copies=2, is_aside=True), Reason.NO_SECOND_COPY),
+        (Intake(is_aside=True), Reason.STANDS_ASIDE),
     ],
 )
 def test_the_reason_is_the_cause_and_not_its_consequence(intake: Intake, reason: Reason | None) -> None:
