@@ -44,6 +44,7 @@ from roamcast.middleware.model.host_frames import (
     Progress,
     Rejected,
     RetainedAck,
+    Seen,
     TopicData,
     TopicRun,
     Uack,
@@ -214,6 +215,12 @@ class Uplink:
             case Leave():
                 if self._confirm_session(session) and not self.slowed.holds_leave(session, frame):
                     self._leave(session)
+
+    def seen(self, channel: Channel, host: int, frame: Seen) -> None:
+        """Note a SEEN that answers an ASK in the session as a sign of life. Any other is for `custody.admission`."""
+        session = self.station.channels.get(channel)
+        if session is not None and (session.host_id.number, session.epoch) == (host, frame.epoch):
+            session.last_received_at = self.station.now
 
     def _pong(self, session: HostSession) -> Pong:
         """Return a PONG: the last position sent, and the state that the host reports if this station is lost."""

@@ -278,8 +278,9 @@ class StationCore:
             self._routine_view = None
             self.admission.hello(channel, host, frame)
             self._delivery.run_and_admit()
-        elif isinstance(frame, Seen) and channel not in station.channels:  # in a session, it is only a sign of life
+        elif isinstance(frame, Seen):
             self._routine_view = None
+            self.uplink.seen(channel, host, frame)
             self.admission.seen(channel, frame)
         else:
             self.uplink.receive(channel, host, frame)
