@@ -44,7 +44,7 @@ def leave_waiting(group: Cluster, count: int) -> None:
     with group.agent("ann") as ann, group.agent("cid") as cid:
         for _ in range(count // BATCH):
             ann.send_many("bob", [b"x"] * BATCH)
-            ann.send("cid", b"read")
+            assert ann.send("cid", b"read").wait(PATIENCE_S) == "stored"
             cid.receive(PATIENCE_S).ack()
         backlog = lambda: group.stations[0].status()["backlog"]["entries"]  # noqa: E731
         until(lambda: backlog() == count, "the messages move to the backlog", PATIENCE_S)
