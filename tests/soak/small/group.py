@@ -104,6 +104,7 @@ class Group(Cluster):
 
     def replace(self, station: Station, *arguments: object) -> None:
         """Run a command that makes a new station in a lost one's directory, and start that."""
+        self.reconnect(station)  # the command reaches the peers by the station's routes
         with station.log.open("ab") as log:
             command = station.launch([*map(str, arguments)], log, os.environ)
         if not poll(lambda: command.poll() is not None) or command.poll():
