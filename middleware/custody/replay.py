@@ -37,11 +37,13 @@ def spool_in_flight(station: StationState, record: Record) -> list[Write]:
     entries: list[PendingEntry] = []
     for position, holder in pending_entries(station, record, record.stream.acked_cursor):
         if position > end or holder.lean or room < 0:
+            end = min(end, position - 1)
             break
         entries.append((position, holder))
         room -= holder.size
     if not entries:
         return []
-    last = entries[-1][0]
-    record.stream.skip_spooled(last, station.table.vector_at(last))
+    # A frame also covers other hosts' entries after its last message, so the host's cursor may be as high as `end`. If
+    # the last message counted as the last position sent, an honest host would be told that its state is lost.
+    record.stream.skip_spooled(station.table.vector_at(entries[-1][0]), end)
     return station.spools.add(record, entries)

@@ -78,10 +78,10 @@ class StreamState:
         self.base_cursor = self.acked_cursor = cursor
         self.base = raised(self.base, vector)
 
-    def skip_spooled(self, position: int, vector: Vector) -> None:
-        """Omit the entries up to `position`, which have been copied to the spool. `vector` is DELIV there."""
+    def skip_spooled(self, vector: Vector, sent: int) -> None:
+        """Omit the entries of `vector`, which have been copied to the spool. No position beyond `sent` was sent."""
         self.base = raised(self.base, vector)
-        self.last_sent = self.sent_before = position
+        self.last_sent = self.sent_before = sent
         self.unacknowledged = None
 
     def extend_past(self, vector: Vector) -> None:

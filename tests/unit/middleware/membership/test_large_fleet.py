@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import islice
 from random import Random
 
+import pytest
+
 from roamcast.middleware.membership.change_order import ChangeOrder
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.host_frames import Msg
@@ -104,6 +106,36 @@ def test_a_host_can_move_away_after_its_record_was_prepared(make_net, monkeypatc
     assert not net.view(1).handing_over
     assert [item.body for frame in ada.frames(Msg) for _, item in frame.entries] == [b"in flight", b"waiting"]
     net.hand_over(1, 2)
+
+
+@pytest.mark.parametrize("tokenless", ["", "h39"])
+@pytest.mark.parametrize("has_received", [True, False])
+def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, monkeypatch, tokenless, has_received):
+    """A frame also covers the entries for other hosts after its last message, and so does the host's cursor."""
+    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
+    net = make_net(1, 2, tokenless=tokenless)
+    *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
+    bob.arrive(2)
+    ada.arrive(1)
+    ada.cut()
+    bob.write(b"in flight", to=ada.name)
+    bob.write(b"for another", to=bob.name)
+    ada.attach(1)
+    ada.ping()
+    net.run(12 * SECOND)
+    ada.cut()
+    if has_received:
+        ada.ack()  # it reaches no station
+    else:
+        ada.restart()
+    net.restart(1)
+    net.run(2 * SECOND)
+    net.tick(1, lambda core: core.retire(2))
+    assert ada.host_id in [image.host_id for image in saved_records(net.tick(1))]
+    ada.arrive(2)
+    assert not net.view(1).handing_over and "bad-claim" not in net.rejected()
+    again = [item.body for frame in ada.frames(Msg) for _, item in frame.entries]
+    assert again == ([] if has_received else [b"in flight"])
 
 
 def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed):
