@@ -280,8 +280,14 @@ class Simulation(Run[Options]):
 
     def _lives(self, name: str) -> list[int]:
         number = self.group.named[name].number
-        states = (station.disk.state.host_states.get(number) for station in self.stations.values())
-        return [state.life for state in states if state is not None]
+        lives = []
+        for station in self.stations.values():
+            disk = station.disk.state
+            if number in disk.host_states:
+                lives.append(disk.host_states[number].life)
+            elif not station.ended and not (disk.view and disk.view.sponsor):
+                lives.append(0)  # it has yet to deliver the enrolment, and then every expiry since
+        return lives
 
     def _replicated(self, name: str) -> list[set[str]]:
         return replicated_subscriptions(self.group, self.permissions.topics(), name)
