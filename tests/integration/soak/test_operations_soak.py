@@ -21,6 +21,7 @@ NEVER_BEHIND = Mutant(
     Edit(CATCH_UP, "CatchUp.comparing", "", "return []"),
     Edit(CATCH_UP, "CatchUp.behind", "", "return []"),
     Edit(CATCH_UP, "CatchUp.expected", "", "return []"),
+    Edit("mss_station/requests/quorum.py", "missing_stations", "", "return []"),  # it waits for no answer
 )
 WAITS_FOR_ALL = Mutant(
     "waits_for_all",
