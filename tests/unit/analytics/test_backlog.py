@@ -190,7 +190,7 @@ def test_an_unsubscription_in_the_backlog_keeps_its_place() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("scenario", "chosen", "days"), [("topics", 6, 3), ("failover", 6, 5)])
+@pytest.mark.parametrize(("scenario", "chosen", "days"), [("topics", 6, 3), ("failover", 10, 5)])
 def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, chosen: int, days: int) -> None:
     simulation, _ = simulated.run(scenario, chosen, skew=0, outage_lead=0)
     segments = simulated.stretched(simulation, days, evenly=True)
