@@ -112,7 +112,6 @@ class Group(Cluster):
         new = read_station(station.directory).info
         self.links.rename(station.id, new.id)
         station.id, station.slot = new.id, new.slot
-        self.reconnect(station)
         station.start()
 
     def end_the_day(self) -> None:

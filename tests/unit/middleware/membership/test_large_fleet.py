@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from roamcast.middleware.membership.change_order import ChangeOrder
+from roamcast.middleware.membership.drain import DETACHED_AT_ONCE
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.settings import SECOND
@@ -108,13 +109,14 @@ def test_a_host_can_move_away_after_its_record_was_prepared(make_net, monkeypatc
     net.hand_over(1, 2)
 
 
-@pytest.mark.parametrize("tokenless", ["", "h39"])
+@pytest.mark.parametrize("tokenless", ["", "ada"])
 @pytest.mark.parametrize("has_received", [True, False])
-def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, monkeypatch, tokenless, has_received):
+def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, tokenless, has_received):
     """A frame also covers the entries for other hosts after its last message, and so does the host's cursor."""
-    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
     net = make_net(1, 2, tokenless=tokenless)
-    *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
+    for number in range(3 * DETACHED_AT_ONCE):
+        net.enrol(f"h{number}")
+    bob, ada = net.enrol("bob"), net.enrol("ada")
     bob.arrive(2)
     ada.arrive(1)
     ada.cut()
