@@ -10,6 +10,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Callable
+from queue import SimpleQueue
 from typing import Final
 
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback
@@ -36,14 +37,15 @@ class CallbackThread:
         self._name = name
         self._purpose = purpose
         self._backlog: deque[Callable[[], object] | None] = deque(maxlen=backlog_max)
-        self._wakeup = threading.Event()
+        self._wakeups: SimpleQueue[None] = SimpleQueue()  # an interrupt in `Event.set` would leave the event locked
         self._thread = threading.Thread(target=self._run, name=f"roamcast {name} {purpose}", daemon=True)
         self._thread.start()
 
     def add(self, call: Callable[[], object] | None) -> None:
         """Queue a call. None ends the thread."""
         self._backlog.append(call)
-        self._wakeup.set()
+        if self._wakeups.empty():
+            self._wakeups.put(None)
 
     def stop(self) -> None:
         """End the thread after the queued calls."""
@@ -55,8 +57,8 @@ class CallbackThread:
             self._thread.join(JOIN_S)
 
     def _run(self) -> None:
-        while self._wakeup.wait():
-            self._wakeup.clear()
+        while True:
+            self._wakeups.get()
             while self._backlog:
                 if (call := self._backlog.popleft()) is None:
                     return

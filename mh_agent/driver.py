@@ -48,6 +48,7 @@ from roamcast.middleware.mobile_host.state import Queued
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import DownFrame, Reset, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
+from roamcast.transport.condition import InterruptibleCondition
 from roamcast.transport.free_descriptors import OUT_OF_FILES, SHORTAGE
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
@@ -117,8 +118,8 @@ class Driver:
         """Whether the thread may sync without the lock, which only a state file allows."""
         self.receipts = Receipts()
         self._mutex = threading.RLock()
-        self.changed = threading.Condition(self._mutex)  # never in a `with`: an interrupt in its code leaves it locked
-        self.stream_changed = threading.Condition(self._mutex)
+        self.changed = InterruptibleCondition(self._mutex)
+        self.stream_changed = InterruptibleCondition(self._mutex)
         """Like `changed`, but not notified of confirmations of sent messages. Readers wait for it."""
         self._pid = os.getpid()
         self._boot = clock.boot_id() or ""
@@ -480,8 +481,8 @@ class Driver:
 
     def _wake(self) -> None:
         if not self._woken:
-            self._woken = True
             self._link.wake()
+            self._woken = True  # only now: if an interrupt came in between, no later call would wake the thread
 
     def notify(self, stream: bool = True) -> None:
         """Wake the watchers and all waiting threads; readers only if the `stream` may have changed."""
@@ -645,18 +646,24 @@ class Driver:
 
     def stop(self) -> None:
         """Detach, release the state and end the threads. Raises StateWriteError if detaching cannot be saved."""
-        with contextlib.ExitStack() as ending, self._mutex:
-            # A second caller waits too. Otherwise its `close` could return while the threads are still running.
-            ending.callback(self._join)
+        try:
+            with self._mutex:
+                self._close()
+        finally:
+            # A second caller waits too, or its `close` could return while the threads are still running. If an
+            # interrupt has kept the agent from closing, they would never end.
             if self.closed:
-                return
-            with self._resources:
-                try:
-                    if self.failure is None:
-                        self._detach()
-                finally:
-                    self.closed = True
-                    self._wake()
+                self._join()
+
+    def _close(self) -> None:
+        was_closed = self.closed
+        try:
+            if not self.stopped:
+                self._detach()
+        finally:
+            self.closed = True
+            with self._resources:  # an interrupted call may have left them open
+                if not was_closed:
                     self.log_unsent()
                     if self._ephemeral:
                         self._discard_outbox()
@@ -689,6 +696,7 @@ class Driver:
 
     def _join(self) -> None:
         with self._mutex:  # waiting releases the lock even if the caller holds it, as a signal handler may
+            self._wake()
             self.changed.wait_for(lambda: not self._running)
         self._thread.join()
         for thread in (self._callback, self._receipt_callbacks):

@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 def current_caller() -> Caller:
     """Return the running asyncio task, or else the current thread."""
     if (asyncio := sys.modules.get("asyncio")) is not None:  # importing it would slow down the start of other programs
-        with contextlib.suppress(RuntimeError, AttributeError):  # no loop is running, or a thread is still importing it
+        try:  # with `suppress`, the traceback of an interrupt could show the suppressed error too
             return asyncio.current_task() or threading.current_thread()
+        except RuntimeError, AttributeError:  # no loop is running, or a thread is still importing it
+            pass
     return threading.current_thread()
 
 

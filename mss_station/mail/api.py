@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.mss_station.errors import MailReaderBusy, MailUnknown, StationStopped
+from roamcast.transport.condition import InterruptibleCondition
 
 PROGRAM: Final = "the program in which this station runs"
 NOT_STARTED: Final = "this station is not running yet"
@@ -119,7 +120,8 @@ class Mailbox:
         """The reason why sends are waiting, for the text of a timeout."""
         self.reader: str | None = None
         """A description of the current reader."""
-        self._changed = threading.Condition()
+        self._lock = threading.RLock()
+        self._changed = InterruptibleCondition(self._lock)
         self._wake: Callable[[], None] = lambda: None
         self._closed_reason: str | None = NOT_STARTED
         """The reason why the station is not running; None while it runs."""
@@ -158,11 +160,11 @@ class Mailbox:
         limit = _limit(timeout)
         end = None if limit is None else time.monotonic() + limit
         self._check_process()
-        with self._changed:
+        with self._lock:
             if self._closed_reason is not None:
                 raise StationStopped(self._closed_reason)
         self.become_reader(self, PROGRAM)
-        with self._changed:
+        with self._lock:
             while self._closed_reason is None and not self._offers:
                 left = None if end is None else end - time.monotonic()
                 if left is not None and left <= 0:
@@ -179,12 +181,12 @@ class Mailbox:
     def _acknowledge(self, offer: Offer) -> None:
         taking = AckRequest(offer.position, offer.lost, Future(), alone=True)
         self._submit(taking)
-        with self._changed:
+        with self._lock:
             self._taken.pop((offer.position, offer.lost), None)
         taking.result.result()
 
     def _settled(self, result: Future[Any]) -> None:
-        with self._changed:
+        with self._lock:
             self._unfinished.discard(result)
 
     def _check_process(self) -> None:
@@ -193,7 +195,7 @@ class Mailbox:
 
     def _submit(self, request: SendRequest | AckRequest) -> None:
         self._check_process()
-        with self._changed:
+        with self._lock:
             if self._closed_reason is not None:
                 raise StationStopped(self._closed_reason)
             if threading.get_ident() == self._thread:
@@ -205,7 +207,7 @@ class Mailbox:
 
     def become_reader(self, key: object, description: str) -> None:
         """Make `key` the reader, named `description`. Raise MailReaderBusy if there is another reader."""
-        with self._changed:
+        with self._lock:
             if self._reader not in (None, key):
                 raise MailReaderBusy(
                     f"the mail of this station is read by {self.reader}; there is one reader at a time"
@@ -217,7 +219,7 @@ class Mailbox:
 
     def open(self, wake: Callable[[], None]) -> None:
         """Accept requests; the station runs in the calling thread. `wake` makes it serve `requests`."""
-        with self._changed:
+        with self._lock:
             self._wake = wake
             self._thread = threading.get_ident()
             self._closed_reason = None
@@ -225,20 +227,20 @@ class Mailbox:
 
     def offer(self, offers: list[Offer]) -> None:
         """Append durable results for `receive`."""
-        with self._changed:
+        with self._lock:
             self._offers += offers
             self._changed.notify_all()
 
     def withdraw(self, upto: int, lost: int) -> None:
         """Remove the offers that the acknowledgement of a command covers."""
-        with self._changed:
+        with self._lock:
             self._offers = deque(
                 each for each in self._offers if (each.lost != lost if lost else each.lost or each.position > upto)
             )
 
     def missing_acks(self) -> str | None:
         """Describe the results that the program has received and not acknowledged, if there are any."""
-        with self._changed:
+        with self._lock:
             if (oldest := next(iter(self._taken.values()), None)) is None:
                 return None
             what = (
@@ -253,13 +255,13 @@ class Mailbox:
 
     def end_reading(self, key: object) -> None:
         """Release the reader role if `key` holds it."""
-        with self._changed:
+        with self._lock:
             if self._reader is key:
                 self._reader = self.reader = None
 
     def close(self, text: str) -> None:
         """Fail all current and future calls with the reason `text`, because the station has stopped."""
-        with self._changed:
+        with self._lock:
             self._closed_reason = text
             self._thread = None
             left, self._unfinished = self._unfinished, set()

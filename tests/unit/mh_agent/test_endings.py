@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import gc
-import itertools
 import os
 import signal
 import subprocess
@@ -15,6 +13,7 @@ import pytest
 from roamcast.mh_agent import Agent, AgentClosed, AgentSettings, StateError
 from roamcast.mh_agent.state.file import MAGIC
 from roamcast.middleware.model.host_frames import Ack, Data, Hello
+from tests.unit.interrupts import interrupt_everywhere
 from tests.unit.mh_agent.stores import MinimalStore
 
 pytestmark = pytest.mark.full
@@ -93,38 +92,44 @@ def test_interrupt_ends_the_program_by_one_traceback(credential, station, times)
     assert text.count("Traceback") == 1 and text.endswith("KeyboardInterrupt\n")
 
 
-def test_interrupt_at_any_moment_of_a_call_is_not_dropped_and_leaves_nothing_locked(credential):
-    """Python handles signals on function entry and return. Interrupt at each such point in turn."""
-    receipt = None
-    for moment in itertools.count():
-        agent = Agent(credential, state=None if moment % 2 else MinimalStore())
-        left = moment // 2
+def read_in_a_block(agent):
+    with agent.reader():
+        return agent.receive(BRIEFLY)
 
-        def interrupt(frame: object, event: str, argument: object) -> None:
-            nonlocal left
-            if event in ("call", "return"):
-                left -= 1
-                if left < 0:
-                    raise KeyboardInterrupt
 
-        try:
-            gc.disable()  # a collection would run the destructors of unrelated objects inside the call
-            sys.setprofile(interrupt)
-            receipt = agent.broadcast(b"x")  # kept, for Python does drop an interrupt that falls into a destructor
-            sys.setprofile(None)
-            interrupted = False
-        except KeyboardInterrupt:
-            interrupted = True
-        finally:
-            gc.enable()
-        assert interrupted == (left < 0), f"dropped at moment {moment}"
-        closing = threading.Thread(target=agent.close, args=(0,), daemon=True)
-        closing.start()
-        closing.join(10)
-        assert not closing.is_alive(), f"locked since moment {moment}"
-        if not interrupted and moment % 2:
-            break
-    assert moment > 100 and receipt is not None
+def wait_for_a_receipt(agent):
+    (receipt := agent.broadcast(b"x")).wait(BRIEFLY)
+    return receipt
+
+
+BRIEFLY = 0.001
+CALLS = {
+    "broadcast": lambda agent: agent.broadcast(b"x"),
+    "receive": lambda agent: agent.receive(BRIEFLY),
+    "reader": read_in_a_block,
+    "receipt": wait_for_a_receipt,
+    "suspend": lambda agent: agent.suspend(),
+    "close": lambda agent: agent.close(0),
+}
+
+
+@pytest.mark.parametrize("name", CALLS)
+@pytest.mark.parametrize("has_state", [True, False])
+def test_interrupt_at_any_moment_of_a_call_is_raised_alone_and_the_agent_can_be_closed(credential, name, has_state):
+    def call():
+        agent = Agent(credential, state=MinimalStore() if has_state else None, on_status=lambda status: None)
+        return lambda: CALLS[name](agent), lambda: agent.close(0)
+
+    assert interrupt_everywhere(call) > 50
+
+
+def test_interrupt_while_the_callbacks_of_discarded_messages_are_queued_leaves_nothing_locked(credential):
+    def call():
+        agent = Agent(credential, state=None)
+        agent.broadcast(b"x").add_done_callback(lambda receipt: None)
+        return lambda: agent.close(0), lambda: agent.close(0)
+
+    assert interrupt_everywhere(call) > 50
 
 
 def test_an_interrupted_close_releases_the_state(make_agent, monkeypatch):

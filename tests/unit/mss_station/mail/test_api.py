@@ -14,6 +14,7 @@ import pytest
 from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.mss_station.errors import MailReaderBusy, MailUnknown, StationStopped
 from roamcast.mss_station.mail.api import AckRequest, Mailbox, MailLoss, Offer, SendRequest, StationMessage
+from tests.unit.interrupts import interrupt_everywhere
 
 PATIENCE_S = 20.0
 
@@ -253,3 +254,11 @@ def test_a_call_from_the_stations_own_thread_is_refused() -> None:
     rig.open()
     with pytest.raises(RuntimeError, match="own thread"):
         rig.mailbox.send("s2", b"x", None)
+
+
+def test_interrupt_at_any_moment_of_receive_is_raised_alone_and_the_station_can_go_on() -> None:
+    def call():
+        (rig := Rig()).open()
+        return lambda: rig.mailbox.receive(0.001), lambda: rig.mailbox.offer([])
+
+    assert interrupt_everywhere(call) > 20
