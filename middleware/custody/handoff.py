@@ -200,7 +200,7 @@ class Handoff:
         if asker != station.own:
             station.log(HANDOFF, *record.host_id, request.epoch, asker)
             if not request.has_token:
-                writes += spool_in_flight(station, record)
+                writes += spool_in_flight(station, record, is_cursor_final=True)
         record.move_to(asker, request.epoch, station.now, station.wall)
         # This write precedes STATE. Otherwise a crash after STATE would erase the epoch of this request, and the
         # restarted station would answer a delayed request of an older attempt.

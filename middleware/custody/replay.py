@@ -17,23 +17,28 @@ The former station therefore spools these messages, and the next one repeats the
 
 from __future__ import annotations
 
+import math
+
 from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import PendingEntry, pending_entries
 
 
-def spool_in_flight(station: StationState, record: Record) -> list[Write]:
+def spool_in_flight(station: StationState, record: Record, *, is_cursor_final: bool) -> list[Write]:
     """Spool all that may have been sent to an absent host beyond its cursor, and advance `base` past it.
 
-    After a restart the last position sent is unknown, but the downlink's limit on unacknowledged bytes still holds.
+    After a crash, the last position sent is unknown, and the cursor is that of the last checkpoint. The downlink's
+    limit on unacknowledged bytes then bounds the spool only if the cursor is final, because the host has named it.
     Return the writes, which the caller persists atomically with the record.
     """
     settings = station.settings
     # Earlier sessions count too. Suppose that a host receives m without acknowledging it, reconnects here, and moves on
     # before the new session has sent anything. Its application still has m, so m belongs in the spool.
-    end = min(record.stream.highest_sent, station.table.last_position)
-    room = 2 * settings.window_bytes + settings.message_bytes_max
+    sent = end = min(record.stream.highest_sent, station.table.last_position)
+    # A successor reads the host's cursor by the positions in the spool, unless the host has a token. If the spool ended
+    # before that cursor, the successor would send the acknowledged messages in between again.
+    room = 2 * settings.window_bytes + settings.message_bytes_max if is_cursor_final or record.tokens else math.inf
     entries: list[PendingEntry] = []
     for position, holder in pending_entries(station, record, record.stream.acked_cursor):
         if position > end or holder.lean or room < 0:
@@ -43,7 +48,7 @@ def spool_in_flight(station: StationState, record: Record) -> list[Write]:
         room -= holder.size
     if not entries:
         return []
-    # A frame also covers other hosts' entries after its last message, so the host's cursor may be as high as `end`. If
+    # A frame also covers other hosts' entries after its last message, so the host's cursor may be as high as `sent`. If
     # the last message counted as the last position sent, an honest host would be told that its state is lost.
-    record.stream.skip_spooled(station.table.vector_at(entries[-1][0]), end)
+    record.stream.skip_spooled(station.table.vector_at(entries[-1][0]), end if is_cursor_final else sent)
     return station.spools.add(record, entries)

@@ -193,7 +193,7 @@ class Drain:
         stream.extend_past(station.past())
         writes = station.spools.trim(record, stream.acked_cursor)
         if not stream.acked and station.registry.state(record.host_id.number).stage is not Stage.PROVISIONAL:
-            writes += spool_in_flight(station, record)
+            writes += spool_in_flight(station, record, is_cursor_final=False)
         station.save(record, *writes)
 
     def obstacles(self) -> list[str]:

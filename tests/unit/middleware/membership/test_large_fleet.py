@@ -140,6 +140,38 @@ def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, to
     assert again == ([] if has_received else [b"in flight"])
 
 
+@pytest.mark.parametrize("tokenless", ["", "h39"])
+@pytest.mark.parametrize("has_retired", [False, True])
+def test_a_host_continues_behind_a_burst_whose_acknowledgements_a_crash_has_erased(
+    make_net, monkeypatch, tokenless, has_retired
+):
+    """The burst lies between two checkpoints, and is larger than all that can be unacknowledged at one time."""
+    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
+    net = make_net(1, 2, tokenless=tokenless)
+    *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
+    bob.arrive(2)
+    ada.arrive(1)
+    net.run(12 * SECOND)
+    for _ in range(16):
+        bob.write(bytes(200_000), to=ada.name)
+        ada.ack()
+        net.deliver()
+    assert len(ada.got) == 16
+    ada.cut()
+    net.restart(1)
+    net.run(2 * SECOND)
+    bob.write(b"later", to=ada.name)
+    if has_retired:
+        net.hand_over(1, 2)
+        net.end(1, 2)
+    else:
+        net.tick(1, lambda core: core.retire(2))
+        assert ada.host_id in [image.host_id for image in saved_records(net.tick(1))]
+    ada.arrive(2)
+    assert "bad-claim" not in net.rejected()
+    assert [item.body[:5] for frame in ada.frames(Msg) for _, item in frame.entries] == [b"later"]
+
+
 def test_readers_that_share_an_order_end_with_the_last_change_of_every_item(seed):
     rng = Random(seed)
     positions = dict.fromkeys(range(1, 60), 1)
