@@ -94,9 +94,10 @@ class Duties:
         # have received, and so cannot admit them. If this station stood aside for it, nobody would serve them.
         station = self.station
         stored = station.fifo.stored_by.get(peer, {})
-        since, goal, was_in_time = self._goals.get(peer, (station.now, (), True))
+        is_first = peer not in self._goals  # a peer that lags at the onset has yet to show that it keeps up
+        since, goal, was_in_time = self._goals.setdefault(peer, (station.now, station.vector(), False))
         if all(stored.get(slot, 0) >= n for slot, n in enumerate(goal)):
-            if station.now > since or not goal:
+            if station.now > since or is_first:
                 self._goals[peer] = station.now, station.vector(), since > oldest
             return self._goals[peer][2]
         return was_in_time and since > oldest

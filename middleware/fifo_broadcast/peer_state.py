@@ -186,7 +186,12 @@ class PeerState:
 
     def awaits_reports(self, now: int) -> bool:
         """Return whether this station has just started, and knows nothing yet about peers that may be running."""
-        return not self.reports and not all(self.is_silent(peer, now) for peer in self.holders)
+        if self.reports:
+            return False
+        running = [peer for peer in self.peers if not self.is_silent(peer, now)]
+        # A joining peer sends no reports. But it may have begun to serve while this station was down.
+        is_early = self._started_at is not None and now - self._started_at < self.settings.down_after
+        return any(is_early or peer in self.holders for peer in running)
 
     def leader(self, group: tuple[int, ...], now: int) -> int:
         """Return the gateway in `group` that should forward, or 0 if all are silent.

@@ -12,11 +12,15 @@ from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.model.clock_state import TRUSTED, ClockState
 from roamcast.middleware.model.rows import PRESENCE
 from roamcast.middleware.model.settings import MS, SECOND
-from roamcast.middleware.model.station_frames import DataBatch, Snapshot
+from roamcast.middleware.model.station_frames import Claims, DataBatch, Snapshot
 from roamcast.middleware.station.core import StationCore
 from tests.unit.middleware.custody.on_topics import configure
 from tests.unit.middleware.failover.group import Group, either, entries, nothing
 from tests.unit.middleware.membership.conftest import Membership
+
+
+class Joinable(Membership, Group):
+    pass
 
 
 def fill(net, slot, ails=True):
@@ -272,7 +276,7 @@ def test_a_gateway_that_only_fetches_its_snapshot_leads_nowhere():
 
 
 @pytest.mark.parametrize(("slots", "options"), [((1, 2), {}), ((1, 2, 3), {"copies": 1})])
-@pytest.mark.parametrize("ail", [slow_down, run_low])
+@pytest.mark.parametrize("ail", [slow_down, run_low, shift_clock])
 def test_hosts_are_not_sent_to_a_peer_that_does_not_hear_this_station(slots, options, ail):
     net = Group(*slots, **options)
     ada, bob = net.attach(ada=1, bob=1)
@@ -283,8 +287,8 @@ def test_hosts_are_not_sent_to_a_peer_that_does_not_hear_this_station(slots, opt
     ada.send("m", to="bob")
     net.wait_for(lambda: bob.got == ["m"])
     ail(net, 1)
-    net.run(300 * SECOND)
-    assert bob.station is not None, aside(net)
+    net.run(300 * SECOND, lambda: bob.station != 1)
+    assert bob.station == 1, aside(net)
 
 
 def test_hosts_are_not_sent_to_a_peer_that_is_still_catching_up():
@@ -386,10 +390,30 @@ def test_a_full_log_beside_a_dead_station_sends_nobody_away():
 
 
 def test_a_drain_ends_at_a_lone_station_while_a_second_one_copies_its_store():
-    net = type("Joinable", (Membership, Group), {})(1)
+    net = Joinable(1)
     (bob,) = net.attach(bob=1)
     assert has_backlog_arrived(net, bob)
     net.lose = lambda source, target, frame: isinstance(frame, Snapshot)  # a large backlog takes this long
     net.join(1, 2)
     net.run(60 * SECOND)
     assert bob.station == 1 and has_backlog_arrived(net, bob)
+
+
+def test_no_drain_ends_at_a_restarted_sponsor_before_it_hears_whether_the_new_station_serves():
+    net = Joinable(1)
+    ada, bob = net.attach(ada=1, bob=1)
+    net.lose = lambda source, target, frame: source == 2 and isinstance(frame, Claims) and net.view(2).serving
+    net.join(1, 2)
+    net.wait_for(lambda: net.view(2).serving)
+    bob.suspend()
+    net.kill(1)
+    assert 2 in net.view(1).joining
+    ada.reach = {2}
+    ada.boot(2)
+    ada.send("m", to="bob")
+    net.wait_for(lambda: ada.receipts.get(1) == "stored", within=120 * SECOND)
+    net.lose, net.hold = nothing, lambda source, target, frame: True
+    net.start(1, linked=False)
+    bob.boot(1)
+    net.run(200 * MS)
+    assert bob.station == 1 and not bob.got and not has_backlog_arrived(net, bob)
