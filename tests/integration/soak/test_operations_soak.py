@@ -17,7 +17,7 @@ pytestmark = pytest.mark.long
 CATCH_UP = "middleware/lan_update/catch_up.py"
 NEVER_BEHIND = Mutant(
     "never_behind",
-    "A station acts on the part of the configuration that it has.",
+    "A station acts on the part of the configuration that it has, and enrols hosts without a quorum.",
     Edit(CATCH_UP, "CatchUp.comparing", "", "return []"),
     Edit(CATCH_UP, "CatchUp.behind", "", "return []"),
     Edit(CATCH_UP, "CatchUp.expected", "", "return []"),
