@@ -16,7 +16,7 @@ from __future__ import annotations
 import heapq
 
 from roamcast.middleware.delivery.subscriptions import Subscriptions
-from roamcast.middleware.model.fitness import FIT, Ailment
+from roamcast.middleware.model.fitness import FIT
 from roamcast.middleware.model.rows import PRESENCE, Kind, Row
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.topics import PRESENCE_PREFIX
@@ -156,7 +156,7 @@ class Presence:
     def _has_given_up(self, peer: int) -> bool:
         """Return whether a peer stands aside, and its own entries may not get through."""
         fifo = self.station.fifo
-        return fifo.is_aside(peer, self.station.now) and fifo.reports.get(peer, (0, FIT))[1].ailment > Ailment.NO_INTAKE
+        return fifo.is_aside(peer, self.station.now) and fifo.reports.get(peer, (0, FIT))[1].ailment.stops_replication
 
     def _stands_in_for(self, slot: int) -> bool:
         """Return whether this station publishes for the hosts of station `slot`, which is removed or silent."""

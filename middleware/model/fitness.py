@@ -23,6 +23,16 @@ class Ailment(IntEnum):
     NOT_SERVING = 6
     """It admits no hosts, because it is joining, retiring or stopping."""
 
+    @property
+    def stops_intake(self) -> bool:
+        """Whether the station accepts no messages and no enrolments, even if it has no fitter peer."""
+        return self >= Ailment.NO_INTAKE
+
+    @property
+    def stops_replication(self) -> bool:
+        """Whether the station may lack the entries of its peers, and its own may not reach them."""
+        return self >= Ailment.CANNOT_STORE
+
 
 @dataclass(frozen=True, slots=True)
 class Fitness:

@@ -9,7 +9,6 @@ from typing import Final
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
-from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -223,7 +222,7 @@ class CommandHandlers:
                 reason += f"; missing: {', '.join(peer.id for peer in self._registry.stations())}; try again later"
             raise NotNow(f"no host can be enrolled now: {reason}")
         if core.standing.cause and not core.is_isolated:  # the quorum's refusal names the missing stations
-            has_recovered = core.standing.cause > Ailment.WRONG_CLOCK  # the graver ailments have failed above
+            has_recovered = core.standing.cause.stops_intake  # otherwise the checks above would have failed
             raise (StationStarting if has_recovered else NotNow)(
                 "no host can be enrolled now: this station stands aside for a fitter one; use another station"
             )

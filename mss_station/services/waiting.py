@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.station.absence import Absence
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.runtime.commit import CLOSED
@@ -46,7 +45,7 @@ class WaitingHosts:
 
     def _start_scan(self, client: Client, request: Json) -> None:
         engine = self._engine
-        if engine.committer.state == CLOSED or engine.core.standing.cause >= Ailment.CANNOT_STORE:
+        if engine.committer.state == CLOSED or engine.core.standing.cause.stops_replication:
             raise NotNow("this station may lack the latest messages; ask another, and check `mss-station health` here")
         self._scans.add(client, self._scan(client, deque(self._engine.core.absences().hosts())))
 
