@@ -151,16 +151,18 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
     needs_peer = intake.copies > 1 and snapshot.peers and not intake.may_keep_one_copy
     if intake.is_isolated or (needs_peer and not any(peer.is_up for peer in snapshot.peers)):
         yield Reason.NO_SECOND_COPY, "no peer stores a second copy of messages; start a peer, or restore the network"
-    if intake.is_aside and snapshot.faults.slow_sync_s is not None:
+    if intake.is_aside_for_disk and snapshot.faults.slow_sync_s is not None:
         yield Reason.STANDS_ASIDE, "the disk is much slower than a peer's, so hosts use other stations; check the disk"
     elif intake.is_aside:
         yield Reason.STANDS_ASIDE, "the station has recovered, and serves again once it has caught up and stayed well"
 
 
 def link_problem(peer: Peer) -> str:
-    """Describe the link to a peer that is not up."""
+    """Say why a peer is not up."""
+    if not peer.problem and (report := peer.report) is not None and report.reason:
+        return f"{peer.id} is linked, but is not ready ({report.reason}): {report.text}"
     dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
-    return f"no link to {peer.id}: {peer.problem}{dialled}"
+    return f"no link to {peer.id}: {peer.problem or 'no answer'}{dialled}"
 
 
 def _problems(snapshot: Snapshot) -> Iterator[Problem]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.rows import TOPIC_KINDS, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRow
@@ -216,6 +217,7 @@ class Sampler:
             is_confirmed=core.view.serving,
             is_isolated=core.is_isolated,
             is_aside=bool(core.standing.cause),
+            is_aside_for_disk=core.standing.cause is Ailment.SLOW_DISK,
             copies=core.copies,
             may_keep_one_copy=core.is_pair,
             has_one_copy=core.has_one_copy,
@@ -251,13 +253,12 @@ class Sampler:
             # The core gets no input while the store is closed, so its deafness says nothing about the peer.
             answers = report is not None if is_closed else is_heard.get(slot, False)
             is_up = link["linked"] and (answers or self._engine.core.is_joining)
-            silence = f"it runs, but is not ready ({report.reason})" if report and report.reason else "no answer"
             peer = Peer(
                 id=link["id"],
                 slot=slot,
                 state=ACTIVE if record is None else record.state,
                 is_up=is_up,
-                problem="" if is_up else link["refusal"] or link["reason"] or silence,
+                problem="" if is_up else link["refusal"] or link["reason"] or "",
                 silent_s=link["heard_s"],
                 round_trip_s=link["round_trip_s"],
                 clock_offset_s=link["skew_s"],

@@ -55,6 +55,8 @@ class Intake:
     is_isolated: bool = False
     is_aside: bool = False
     """Whether the station leaves its duties to its peers."""
+    is_aside_for_disk: bool = False
+    """Whether it does so because of a slow disk."""
     copies: int = 1
     may_keep_one_copy: bool = False
     """Whether this is a station of a pair that goes on with one copy while its peer is down."""
@@ -75,6 +77,7 @@ class Peer:
     is_up: bool
     """Whether the link is established and the peer has been heard recently."""
     problem: str
+    """The fault of the link; empty if the link works, although the peer may not answer on it."""
     silent_s: float | None
     round_trip_s: float | None
     clock_offset_s: float

@@ -94,6 +94,8 @@ def test_a_locked_store_is_blamed_alone(tmp_path: Path, page: Page) -> None:
             expect(states(page)).to_have_text(["Ready", "Ready", "Not ready"])
             expect(page.locator("#links td:nth-child(2)")).to_have_text(["linked", "linked"])
             expect(fact(page, "Waiting for absent hosts")).to_have_text("unknown")
+            (problem,) = until(lambda: group.station("s1").admin.health().problems, "s1 misses s3")
+            assert problem.text.startswith("s3 is linked, but is not ready (store_failed): ")
 
 
 def test_messages_for_hosts_are_counted_until_they_are_discarded(tmp_path: Path, page: Page) -> None:

@@ -71,5 +71,11 @@ def test_every_kind_of_problem_leaves_the_station_ready() -> None:
     assert health.ready and [problem.kind for problem in health.problems] == list(ProblemKind)
 
 
+@pytest.mark.parametrize(("is_for_disk", "text"), [(True, "much slower"), (False, "recovered")])
+def test_a_slow_disk_is_blamed_only_if_the_station_stands_aside_for_it(is_for_disk: bool, text: str) -> None:
+    intake = Intake(is_aside=True, is_aside_for_disk=is_for_disk)
+    assert text in assess(snapshot(intake=intake, faults=Faults(slow_sync_s=1.5)), 0).text
+
+
 def test_the_line_of_text_cannot_forge_another() -> None:
     assert str(Health(Reason.STORE_FAILED, "a\nREADY=1")) == "not ready (store_failed): a\\nREADY=1"
