@@ -69,7 +69,7 @@ class Census:
         if counts.keys() - self.counts.keys():
             self.counts = counts
         earliest: dict[int, int] = {}  # by slot, the lowest log position whose time has been looked up
-        for host in self._engine.core.absences().hosts():
+        for host in list(self._engine.core.absences().hosts()):  # hosts come and go between the slices
             yield
             core = self._engine.core.inspect()
             home = core.keeper_of(host)

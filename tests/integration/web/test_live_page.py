@@ -96,6 +96,8 @@ def test_a_locked_store_is_blamed_alone(tmp_path: Path, page: Page) -> None:
             expect(fact(page, "Waiting for absent hosts")).to_have_text("unknown")
             (problem,) = until(lambda: group.station("s1").admin.health().problems, "s1 misses s3")
             assert problem.text.startswith("s3 is linked, but is not ready (store_failed): ")
+            status = station_command("status", s3.directory)
+            assert "the store is closed" in status and "presence" not in status and "catching up" not in status
 
 
 def test_messages_for_hosts_are_counted_until_they_are_discarded(tmp_path: Path, page: Page) -> None:
@@ -139,6 +141,20 @@ def test_messages_that_were_read_are_kept_only_for_the_station(tmp_path: Path, p
         expect(fact(page, "Kept for station s3")).to_have_text(re.compile(r"([4-9]|\d\d+) entries"))
         group.start()
         expect(fact(page, "Kept for stations")).to_have_text("none")
+
+
+def test_hosts_can_come_and_go_while_a_page_counts_their_messages(tmp_path: Path, page: Page) -> None:
+    with WatchedGroup(tmp_path, 1) as group:
+        group.admin.hosts.enrol_many([f"h{number}" for number in range(500)], tmp_path / "fleet")
+        stored(group.ada.broadcast("hello"))
+        group.ada.receive(60).ack()
+        group.watch(page, "s1")
+        expect(fact(page, "Hosts that they wait for")).to_have_text("500")
+        for number in range(20):
+            group.admin.hosts.enrol(f"new{number}")
+            group.admin.hosts.revoke(f"h{number}")
+            page.wait_for_timeout(50)  # together, these pauses span a whole count
+        expect(fact(page, "Hosts that they wait for")).to_have_text("480")
 
 
 def test_a_page_that_has_lost_its_station_shows_nothing_healthy(tmp_path: Path, page: Page) -> None:

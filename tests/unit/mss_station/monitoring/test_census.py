@@ -24,9 +24,8 @@ class Fleet:
         status = SimpleNamespace(
             keeper_of=lambda host: 1 + host % 2, waiting_for=lambda absence: (2, (7, None)), time_of=lambda first: 9
         )
-        self.core = SimpleNamespace(
-            absences=lambda: SimpleNamespace(hosts=lambda: range(HOSTS)), inspect=lambda: status
-        )
+        self.hosts = dict.fromkeys(range(HOSTS))
+        self.core = SimpleNamespace(absences=lambda: SimpleNamespace(hosts=self.hosts.keys), inspect=lambda: status)
         self.census = Census(self, self)
 
     def before_poll(self, callback) -> None:
@@ -59,6 +58,16 @@ def test_a_count_takes_short_slices_and_a_tenth_of_the_time() -> None:
     assert max(slices) <= SLICE + HOST_COST and 10 * sum(slices) <= fleet.time + 10 * MS
     fleet.iterate()
     assert not fleet.census.counts[1].is_partial, "the result stays during the next count"
+
+
+def test_a_host_that_is_enrolled_during_a_count_is_in_the_next() -> None:
+    fleet = Fleet()
+    fleet.census.cover([1])
+    fleet.iterate()
+    fleet.hosts[HOSTS] = None
+    while fleet.census.counts[1].hosts <= HOSTS // 2:
+        fleet.iterate()
+    assert fleet.census.counts[1].hosts == HOSTS // 2 + 1
 
 
 def test_nothing_is_counted_unless_it_is_wanted_and_no_tick_is_open() -> None:
