@@ -19,10 +19,13 @@ _STREAM_KEYS: Final = ("stored", "delivered", "waiting", "stable", "known", "flo
 
 def format_status(status: Json, *, all_hosts: bool) -> str:
     """Return the summary lines, followed by the tables that have rows."""
+    head = [*_station_lines(status), *_peer_lines(status["links"])]
+    if status["store"]["state"] == "closed":  # the other sections would describe an empty station
+        head.append("the store is closed, so hosts, messages and settings are unknown here; ask another station")
+        return "\n\n".join(filter(None, ["\n".join(head), _links_table(status["links"])]))
     names = station_names(status)
     summary = [
-        *_station_lines(status),
-        *_peer_lines(status["links"]),
+        *head,
         *_failover_lines(status),
         *host_lines(status),
         *_message_log_lines(status, names),
@@ -62,8 +65,6 @@ def _station_lines(status: Json) -> Iterator[str]:
     if refusal is None and not status["health"]["ready"]:
         refusal = status["health"]["text"]
     yield "messages from hosts: " + ("accepted" if refusal is None else printable(f"not accepted: {refusal}"))
-    if store["state"] == "closed":
-        yield "the store is closed, so the lines below may lack host names and settings; ask another station"
     yield (
         f"store {store['state']}: database {format_bytes(store['log_bytes'])}, "
         f"write-ahead log {format_bytes(store['wal_bytes'])}, {format_bytes(store['free_bytes'])} free on disk, "
