@@ -26,7 +26,7 @@ from roamcast.mss_station.requests.retirement import Retirement
 from roamcast.mss_station.requests.status import StatusReport, topic_status
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.runtime.replies import answer_when_durable, check_writable
+from roamcast.mss_station.runtime.replies import answer_when_durable, check_loaded, check_writable
 from roamcast.mss_station.services.absent import AbsentHosts
 from roamcast.mss_station.services.catching_up import CatchUpMonitor
 from roamcast.mss_station.services.config_handover import ConfigHandover
@@ -143,6 +143,7 @@ class CommandHandlers:
         return self._engine.put_config(key, value)
 
     def _report_topics(self, client: Client, request: Json) -> None:
+        check_loaded(self._engine)
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
 
     def _report_caught_up(self, client: Client, request: Json) -> None:

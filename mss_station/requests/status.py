@@ -13,6 +13,7 @@ from roamcast.mss_station.monitoring.host_scan import HostScan
 from roamcast.mss_station.monitoring.sampler import Sampler, or_none
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.runtime.replies import check_loaded
 from roamcast.mss_station.store import Store
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json
@@ -84,6 +85,7 @@ class StatusReport:
         client.answer_encoded(f'{{"ok": true, "status": {status}}}')
 
     def _collect_host(self, name: str) -> Json:
+        check_loaded(self._engine)
         if (host := self._registry.named(name)) is None:
             state = "was revoked" if self._registry.is_revoked(name) else "is not enrolled"
             raise UsageError(f"host {name!r} {state}; `mss-station hosts list` shows the hosts")

@@ -10,6 +10,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from examples.support.commands import station_command
+from roamcast.mss_station import NotNow
 from tests.integration.outcomes import stored
 from tests.integration.web.live_page import AILMENTS, WatchedGroup, expect_texts, locked_store, undergo, wrong_clock
 from tests.support.browser import open_page
@@ -98,6 +99,9 @@ def test_a_locked_store_is_blamed_alone(tmp_path: Path, page: Page) -> None:
             assert problem.text.startswith("s3 is linked, but is not ready (store_failed): ")
             status = station_command("status", s3.directory)
             assert "the store is closed" in status and "presence" not in status and "catching up" not in status
+            for ask in (lambda: s3.admin.status(host="ada"), s3.admin.topics.activity):
+                with pytest.raises(NotNow, match="ask another"):
+                    ask()
 
 
 def test_messages_for_hosts_are_counted_until_they_are_discarded(tmp_path: Path, page: Page) -> None:
