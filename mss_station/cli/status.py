@@ -97,7 +97,14 @@ def show_status(options: argparse.Namespace) -> str | Result:
     if status is None:
         text = f"no station runs on {options.dir}: stopped; {how_to_start(options.dir)}"
         return Result(text, ExitCode.FAILED)
-    return format_host(status) if "host" in status else format_status(status, all_hosts=options.all_hosts)
+    try:
+        return format_host(status) if "host" in status else format_status(status, all_hosts=options.all_hosts)
+    except KeyError:
+        from roamcast.transport.version import package_version  # its import is slow
+
+        if (version := status["station"]["version"]) == package_version():
+            raise
+        raise Error(f"the station still runs release {version}; restart it with this one, or pass --json") from None
 
 
 def show_health(options: argparse.Namespace) -> Result:

@@ -122,6 +122,7 @@ class Sampler:
     def _publish(self) -> None:
         live = self._engine.peers.live
         if not (self._observers or live.has_peers):
+            self._census.cover(())  # the last peer may have left while its page was open
             return
         if (discarded := self._metrics.counters.get("messages_discarded", 0)) > self._discarded:
             self._discarded, self._discard_shown_until = discarded, self._engine.clock.now() + DISCARD_SHOWN

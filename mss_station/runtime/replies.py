@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import weakref
+from collections.abc import Iterator
+
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.runtime.commit import CLOSED
@@ -17,9 +20,20 @@ def check_writable(engine: Engine) -> None:
 
 
 def check_loaded(engine: Engine) -> None:
-    """Raise `NotNow` while the store is closed, because the core is then empty and would give wrong answers."""
+    """Make the core ready for questions. Raise `NotNow` while the store is closed, because the core is then empty."""
     if engine.committer.state == CLOSED:
         raise NotNow(f"this station cannot answer now, so ask another: {engine.committer.reason}")
+    engine.open_tick()  # a new core learns the configuration in its first tick
+
+
+def on_one_core(engine: Engine, slices: Iterator[None]) -> Iterator[None]:
+    """Run the slices of a scan, and raise `NotNow` if the core is replaced. A new one knows no host at first."""
+    check_loaded(engine)
+    core = weakref.ref(engine.core)
+    for _ in slices:
+        yield
+        if engine.core is not core():
+            raise NotNow("this station has reloaded its store during the search; ask again, or ask another station")
 
 
 def answer_when_durable(engine: Engine, client: Client, answer: Json) -> None:

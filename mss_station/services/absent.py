@@ -19,6 +19,7 @@ from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NotNow, StationStarting
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.runtime.replies import on_one_core
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.control_server import Client
@@ -84,7 +85,7 @@ class AbsentHosts:
         return replace(last, at=max([last.at, *(entries[key].version.written_at for key in keys if key in entries)]))
 
     def _start_scan(self, client: Client, request: Json) -> None:
-        self._scans.add(client, self._scan(client, self._start_of(int(request["absent"]))))
+        self._scans.add(client, on_one_core(self._engine, self._scan(client, self._start_of(int(request["absent"])))))
 
     def _scan(self, client: Client, since: int) -> Iterator[None]:
         names: dict[int, list[str]] = {}

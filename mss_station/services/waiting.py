@@ -10,6 +10,7 @@ from roamcast.middleware.station.absence import Absence
 from roamcast.mss_station.errors import NotNow
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
+from roamcast.mss_station.runtime.replies import on_one_core
 from roamcast.mss_station.system.control import Json
 from roamcast.mss_station.system.control_server import Client
 from roamcast.mss_station.system.scans import Scans
@@ -47,9 +48,10 @@ class WaitingHosts:
         engine = self._engine
         if engine.committer.state == CLOSED or engine.core.standing.cause.stops_replication:
             raise NotNow("this station may lack the latest messages; ask another, and check `mss-station health` here")
-        self._scans.add(client, self._scan(client, deque(self._engine.core.absences().hosts())))
+        self._scans.add(client, on_one_core(engine, self._scan(client)))
 
-    def _scan(self, client: Client, remaining: deque[int]) -> Iterator[None]:
+    def _scan(self, client: Client) -> Iterator[None]:
+        remaining = deque(self._engine.core.absences().hosts())
         found: list[Json] = []
         while remaining:
             for _ in range(min(SLICE_HOSTS, len(remaining))):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 
-from roamcast.mss_station.errors import StoreNotCommitted
+from roamcast.mss_station.errors import NotNow, StoreNotCommitted
 from roamcast.mss_station.system.control_server import Client
 from roamcast.mss_station.system.loop import EventLoop
 
@@ -21,7 +21,7 @@ class Scans:
     def add(self, client: Client, slices: Iterator[None]) -> None:
         """Queue a scan that yields between its slices, and answers `client` at its end.
 
-        If it raises `StoreNotCommitted`, the client gets that error instead.
+        If it raises `StoreNotCommitted` or `NotNow`, the client gets that error instead.
         """
         self._scans.append((client, slices))
 
@@ -33,7 +33,7 @@ class Scans:
             next(slices)
         except StopIteration:
             pass
-        except StoreNotCommitted as error:
-            client.answer({"ok": False, "error": str(error), "wrong_use": False})
+        except (StoreNotCommitted, NotNow) as error:
+            client.answer({"ok": False, "error": str(error), "not_now": isinstance(error, NotNow)})
         else:
             self._scans.appendleft(scan)

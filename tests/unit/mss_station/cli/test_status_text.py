@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from roamcast.mss_station.cli import main
 from roamcast.mss_station.cli.status_hosts import _table, host_lines
 from roamcast.mss_station.cli.status_text import _collection_holder
 
@@ -39,3 +40,9 @@ def test_many_expired_hosts_take_one_short_line() -> None:
     _, line = host_lines({**status, "expired_hosts": [f"h{number}" for number in range(20)]})
     assert line.endswith(", h8, h9 and 9990 more (see --json)")
     assert len(list(host_lines({**status, "expired_hosts": []}))) == 1
+
+
+def test_the_status_of_another_release_names_the_remedy(fake_station, capsys) -> None:
+    fake_station.script = lambda request: {"ok": True, "status": {"station": {"version": "0.6.0"}}}
+    assert main(["status", str(fake_station.path)]) == 3
+    assert "still runs release 0.6.0; restart it" in capsys.readouterr().err
