@@ -106,7 +106,7 @@ def test_a_segment_that_is_read_again_does_not_revive_an_inherited_subscription(
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", [9, 18])
+@pytest.mark.parametrize("seed", [12, 18])
 def test_simulated_reinstallations_are_clean(seed):
     simulation, rule = simulated.run("topics", seed, wipes_count=5, topics=3)
     logged = {event.event for node in simulation.stations.values() for _, event in node.log}
