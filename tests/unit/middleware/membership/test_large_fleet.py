@@ -109,14 +109,19 @@ def test_a_host_can_move_away_after_its_record_was_prepared(make_net, monkeypatc
     net.hand_over(1, 2)
 
 
+def enrol_after_a_fleet(net):
+    """Return bob and ada, whose records are among the first that a retiring station prepares."""
+    for number in range(3 * DETACHED_AT_ONCE):
+        net.enrol(f"h{number}")
+    return net.enrol("bob"), net.enrol("ada")
+
+
 @pytest.mark.parametrize("tokenless", ["", "ada"])
 @pytest.mark.parametrize("has_received", [True, False])
 def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, tokenless, has_received):
     """A frame also covers the entries for other hosts after its last message, and so does the host's cursor."""
     net = make_net(1, 2, tokenless=tokenless)
-    for number in range(3 * DETACHED_AT_ONCE):
-        net.enrol(f"h{number}")
-    bob, ada = net.enrol("bob"), net.enrol("ada")
+    bob, ada = enrol_after_a_fleet(net)
     bob.arrive(2)
     ada.arrive(1)
     ada.cut()
@@ -140,15 +145,12 @@ def test_a_prepared_record_still_knows_how_far_its_session_was_sent(make_net, to
     assert again == ([] if has_received else [b"in flight"])
 
 
-@pytest.mark.parametrize("tokenless", ["", "h39"])
+@pytest.mark.parametrize("tokenless", ["", "ada"])
 @pytest.mark.parametrize("has_retired", [False, True])
-def test_a_host_continues_behind_a_burst_whose_acknowledgements_a_crash_has_erased(
-    make_net, monkeypatch, tokenless, has_retired
-):
+def test_a_host_continues_behind_a_burst_whose_acknowledgements_a_crash_has_erased(make_net, tokenless, has_retired):
     """The burst lies between two checkpoints, and is larger than all that can be unacknowledged at one time."""
-    monkeypatch.setattr("roamcast.middleware.membership.drain.DETACHED_AT_ONCE", 1)
     net = make_net(1, 2, tokenless=tokenless)
-    *_, bob, ada = (net.enrol(f"h{number}") for number in range(40))
+    bob, ada = enrol_after_a_fleet(net)
     bob.arrive(2)
     ada.arrive(1)
     net.run(12 * SECOND)
