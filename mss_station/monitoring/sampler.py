@@ -259,7 +259,7 @@ class Sampler:
                 slot=slot,
                 state=ACTIVE if record is None else record.state,
                 is_up=is_up,
-                problem="" if is_up else link["refusal"] or link["reason"] or "",
+                problem="" if is_up else link["refusal"] or link["reason"],
                 silent_s=link["heard_s"],
                 round_trip_s=link["round_trip_s"],
                 clock_offset_s=link["skew_s"],
