@@ -50,6 +50,11 @@ DUPLICATE = "duplicate"
 receives it, unless it is a refusal."""
 EXPIRY = "expiry"
 """The entry of the preceding `ORDER` event has a lifetime, which ends at the UTC time `expires`."""
+ASKED = "asked"
+"""The entry of the preceding `ORDER` event is a direct message that asks for an arrival report."""
+REPORTED = "reported"
+"""This station has written the REPORT entry (slot, n). It gives the messages `numbers` of the sender `host` the outcome
+that has the index `outcome` in `model.reports.Outcome`."""
 CLOSED = "closed"
 """The removal of a station became final."""
 LOSSY = "lossy"
@@ -224,6 +229,8 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
         "delivered": INTS,
         "ended_topics": INTS,
     },
+    ASKED: {"slot": INT, "n": INT},
+    REPORTED: {"slot": INT, "n": INT, "host": INT, "incarnation": WORD, "outcome": INT, "numbers": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

@@ -68,6 +68,7 @@ class Kind(IntEnum):
     ONLINE = 14  # to the subscribers of the presence of `host`: it has attached with epoch `number`
     OFFLINE = 15  # like ONLINE: the host has been away since epoch `number`
     PROGRESS = 16  # to no host: the payload changes the replicated state of some hosts (`model.host_state`)
+    REPORT = 17  # to the host `addressee`: the outcome of some of its direct messages (`model.reports`)
 
 
 CONTROL_KINDS = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.LEAVE, Kind.EXPIRE, Kind.PROGRESS})

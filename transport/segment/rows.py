@@ -105,6 +105,8 @@ CODES_OF_EVENTS: Final = (
     log.RETIRED,
     log.INHERITED,
     log.BEGINNING,
+    log.ASKED,
+    log.REPORTED,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

@@ -1,0 +1,44 @@
+"""Arrival reports as a sender sees them: how it asks, and what it gets back (docs/internals/arrival-reports.md)."""
+
+from __future__ import annotations
+
+import json
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+ASKING_HEADER: Final = "roamcast-arrival"
+"""A direct message with this header asks for a report, whatever the value. Its recipient does not get the header."""
+REPORTER: Final = "$arrival"
+"""A report is a direct message from this name, which no host can have."""
+
+
+class Outcome(StrEnum):
+    """What a station can report. Only `DELIVERED` is proof: after any other, the app may still have seen the message.
+
+    The delivery log has the index of a member, so append new ones at the end.
+    """
+
+    DELIVERED = "delivered"  # the recipient has acknowledged the message before its expiry
+    DISCARDED = "discarded"  # the recipient has expired
+    GONE = "gone"  # the recipient has left, or was revoked or erased
+    UNKNOWN = "unknown"  # a loss or a restore has destroyed the evidence
+
+
+class Report(NamedTuple):
+    """The outcome of some messages of one sender. Two reports may name the same message, and then the first counts."""
+
+    outcome: Outcome
+    incarnation32: int
+    """As in the keys of the messages."""
+    numbers: tuple[int, ...]
+    """Their sequence numbers."""
+
+    def pack(self) -> bytes:
+        """Return the body of the direct message."""
+        return json.dumps(self, separators=(",", ":")).encode()
+
+    @classmethod
+    def unpack(cls, body: bytes) -> Report:
+        """Decode the body of a direct message from `REPORTER`."""
+        outcome, incarnation32, numbers = json.loads(body)
+        return cls(Outcome(outcome), incarnation32, tuple(numbers))
