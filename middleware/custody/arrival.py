@@ -13,10 +13,11 @@ from enum import Enum, auto
 from roamcast.middleware.custody.attempt import LOST, Attempt
 from roamcast.middleware.custody.recovery import lost_numbers, seen_vector
 from roamcast.middleware.custody.sessions import Opening, Sessions
+from roamcast.middleware.model import reports
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Hello, Replaced, Reset, Stale
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
-from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, entry, merged
+from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, entry, merged, minimum
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import HLC_LIMIT, StationState
@@ -93,6 +94,10 @@ class Arrival:
                 station.publish([update])
                 self.sessions.subscriptions.report_to_operator(update.host, update.ended)
                 attempt.extra_past = station.past()
+            return Outcome.WAITING
+        if start.skips:
+            start.base = self._end_of_gap(attempt, state)
+        if self._awaits_reports(attempt, state, start):
             return Outcome.WAITING
         if is_new:  # without an order, the station that should assign it or has bound the host is down or lost
             order = station.rank(state.number, order or self.sessions.next_join_order())
@@ -207,6 +212,31 @@ class Arrival:
         slot, n = state.gap_entry
         return state.has_expired or (state.may_lack_gap and n > entry(base, slot))
 
+    def _end_of_gap(self, attempt: Attempt, state: HostState) -> Vector:
+        """Return the base of a stream without its backlog: the end of the log, when the attempt first got this far.
+
+        If the base moved on while the attempt waits for reports, a flood of further messages would keep the host out.
+        """
+        if not (attempt.skipped and covers(attempt.skipped, state.floor)) or self._has_expired(state, attempt.skipped):
+            attempt.skipped = self.station.vector()
+        return attempt.skipped
+
+    def _awaits_reports(self, attempt: Attempt, state: HostState, start: _Start) -> bool:
+        """Have the messages reported that the host may lack. Return whether any report has yet to be delivered."""
+        # The host's acknowledgements will cover the base of its session. Suppose that it moves on before a discarded
+        # message has its report. The next station would take the acknowledgement for the delivery of that message. It
+        # cannot, if the report precedes WELCOME, and so belongs to the host's past.
+        station, host = self.station, state.number
+        if host not in station.unreported.newest:
+            return False
+        # The host may also have had such a session in a history that is lost, together with the reports.
+        is_in_doubt = start.gap or self._predates_restore(attempt) or self.sessions.has_untold_loss(host)
+        omitted = merged(state.floor, start.base) if start.skips or is_in_doubt else state.floor
+        omitted = minimum(omitted, station.vector())
+        outcome = reports.Outcome.UNKNOWN if is_in_doubt else reports.Outcome.DISCARDED
+        self.sessions.reports.require(host, omitted, outcome)
+        return station.unreported.may_cover(omitted, host)
+
     # ---- the session ----
 
     def _preparation(self, attempt: Attempt, state: HostState, start: _Start, is_new: bool) -> HostProgress:
@@ -261,8 +291,9 @@ class Arrival:
         opening = Opening(
             attempt.channel,
             hello,
-            base=station.vector() if start.skips else start.base,
+            base=start.base,
             gap=start.gap or start.skips or self._predates_restore(attempt),
+            skips=start.skips,
             former=0 if is_local else attempt.former or hello.last,
             is_failover=attempt.is_failover or attempt.former == LOST,
         )

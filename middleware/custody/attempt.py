@@ -52,6 +52,8 @@ class Attempt:
     """The host's answer to ASK."""
     extra_past: Vector = ()
     """Further entries to wait for: the attempt's own PROGRESS entry, or the past in a STATE without a record."""
+    skipped: Vector = ()
+    """The end of the log at which a stream without its backlog starts, once that has been decided."""
 
     @property
     def is_answered(self) -> bool:

@@ -292,6 +292,7 @@ class Expiry:
     def end_membership(self, number: int, reason: Refused) -> None:
         """Delete the records and retained messages of a host that has left or was revoked, and send it `reason`."""
         self.station.registry.changed[number] = None
+        self._sessions.undeliverable.review(number)
         if writes := self.station.retained.remove_owned(number):
             self.station.persist(*writes)
         for record in self.station.records_of(number):

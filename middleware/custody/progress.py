@@ -14,6 +14,7 @@ from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.model.host_state import HostProgress, Stage
 from roamcast.middleware.model.rows import covers
 from roamcast.middleware.model.writes import PutRecord, Write
+from roamcast.middleware.state.contact import with_contact
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import acked_vector
@@ -33,7 +34,7 @@ class ProgressPublisher:
         """The monotonic time at which the next sessions in `Sessions.arrived` are published, or None."""
 
     @property
-    def _may_publish(self) -> bool:
+    def may_publish(self) -> bool:
         """Whether to write an entry. While earlier ones wait in vain for a second copy, more would only use memory."""
         station = self.station
         has_peer = any(station.fifo.is_live(peer, station.now) for peer in station.fifo.peers)
@@ -44,7 +45,7 @@ class ProgressPublisher:
         """Save and publish the records that have changed, yielding after each entry."""
         touched = self.station.touched
         records = iter(list(touched))
-        while self._may_publish and (batch := list(islice(records, HOSTS_PER_ENTRY))):
+        while self.may_publish and (batch := list(islice(records, HOSTS_PER_ENTRY))):
             self._publish(record for record in batch if record in touched)
             yield
 
@@ -65,7 +66,7 @@ class ProgressPublisher:
             for record in batch:
                 del arrived[record]
             self._arrivals_at = station.now if arrived else None
-            if self._may_publish:
+            if self.may_publish:
                 self._publish([record for record in batch if record in station.touched])
 
     def _publish(self, records: Iterable[Record]) -> None:
@@ -76,7 +77,8 @@ class ProgressPublisher:
             del station.touched[record]
             record.stream.checkpoint()
             writes += [*station.spools.trim(record, record.stream.acked_cursor), PutRecord(record.image())]
-            if (update := self._update(record)) is not None:
+            sent = self._sessions.downlink.sent_to(record)
+            if (update := with_contact(station, record, self._update(record), sent)) is not None:
                 updates.append(update)
         if updates:
             station.publish(updates, *writes)
@@ -94,8 +96,11 @@ class ProgressPublisher:
             return update
         if not record.session_epoch or not record.session_confirmed or record.legacy is not None:
             return None
-        floor = acked_vector(station, record)
-        stage = Stage.COMPLETE if floor and state.stage is not Stage.COMPLETE else 0
+        acked = acked_vector(station, record)
+        floor = self._sessions.reports.reported_part(state.number, acked)
+        if floor is not acked:
+            station.touched[record] = None
+        stage = Stage.COMPLETE if floor and floor is acked and state.stage is not Stage.COMPLETE else 0
         confirmed = record.confirmed_subs
         ended = tuple(end._replace(reported=True) for end in state.ended.values() if (end.slot, end.n) in confirmed)
         is_new_session = record.session_epoch > state.epoch

@@ -8,6 +8,7 @@ A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) en
    `spool_grace` old; until then it stays, together with all later ones.
 4. Trim the backlog's queues, and find out who holds those that are full (`custody.holders`).
 5. Expire the hosts that have exceeded a limit.
+6. Find the oldest waiting messages (`custody.waiting`).
 
 A collection is a generator that yields the cost of each step. A tick runs steps until it has used `TICK_BUDGET`, so no
 tick grows with the number of hosts or the size of the backlog. Nor does a whole collection visit every host: step 2
@@ -27,6 +28,7 @@ from roamcast.middleware.custody.holders import FullQueues
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.retention_limits import RetentionLimits
 from roamcast.middleware.custody.round_robin import RoundRobinScan
+from roamcast.middleware.custody.waiting import WaitingSurvey
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
@@ -61,12 +63,14 @@ class Retention:
         expiry: Expiry,
         bodies: Bodies,
         quotas: Quotas,
+        waiting: WaitingSurvey,
     ) -> None:
         self.station = station
         self._progress = progress
         self._watermark = watermark
         self._expiry = expiry
         self._bodies = bodies
+        self.waiting = waiting
         self.full_queues = FullQueues(station, quotas, watermark)
         self._floors = FloorCache()
         self._scan = RoundRobinScan()
@@ -147,6 +151,7 @@ class Retention:
             if station.lost_bodies:
                 self._bodies.prune_lost()
         yield from self._expiry.sweep()
+        yield from self.waiting.run()
 
     # ---- the message table ----
 

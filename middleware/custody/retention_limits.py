@@ -1,4 +1,4 @@
-"""Which entries a station must keep: those that are not settled, and those that a host in their audience may need."""
+"""Which entries a station must keep: those that are not settled, that a host may need, or that lack their report."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ class RetentionLimits:
 
     def __init__(self, station: StationState, settled: Vector) -> None:
         self._station = station
+        self._unreported = station.unreported
         self._settled = settled
         self._limits: dict[int, Vector] = {NOBODY: settled}
         """The entries that no member of each audience needs."""
@@ -86,6 +87,8 @@ class RetentionLimits:
         if audience >= NOBODY:
             limit = self._limits[audience] if audience in self._limits else self._inherited_limit(audience)
             return not self._station.duplicates.covers(limit, row) and (row.slot, row.n) not in self._released
+        if -audience in self._unreported.newest and self._unreported.keeps(row, -audience):
+            return True
         state = self._active_state(-audience)
         if state is None:
             return False
@@ -99,8 +102,10 @@ class RetentionLimits:
 
     def is_unread(self, row: Row, audience: int) -> bool:
         """Return whether `row`, which `is_needed`, is known to be needed by a host, and not only by a station."""
-        state = self._active_state(-audience) if audience < NOBODY else None
-        return self.is_settled(row) or (state is not None and self._needs(state, row))
+        if audience >= NOBODY:
+            return self.is_settled(row)
+        state = self._active_state(-audience)
+        return state is not None and (self.is_settled(row) or self._needs(state, row))
 
     def readers_without(self, stored: BacklogEntry) -> Generator[int, None, list[HostState]]:
         """Return the states of the hosts for which an entry of the backlog is kept. Yield the cost of each step."""

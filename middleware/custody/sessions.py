@@ -15,7 +15,9 @@ from dataclasses import dataclass
 from heapq import nlargest
 
 from roamcast.middleware.custody.nameless import NamelessHosts
+from roamcast.middleware.custody.reports import Reports
 from roamcast.middleware.custody.rollback import RollbackEvidence
+from roamcast.middleware.custody.undeliverable import Undeliverable
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import ALL_SUBS, Subscriptions
@@ -60,6 +62,8 @@ class Opening:
     """The entries that the host's stream omits."""
     gap: bool
     """True if the host lacks some of them."""
+    skips: bool
+    """True if it lacks its whole backlog."""
     former: int
     """The slot of the station that the host comes from; 0 for this one."""
     is_failover: bool
@@ -88,6 +92,8 @@ class Sessions:
         """The records of hosts that have moved here and confirmed their session. `ProgressPublisher` empties it."""
         self.evidence = RollbackEvidence(station)
         self.nameless = NamelessHosts(station)
+        self.reports = Reports(station, live.skew)
+        self.undeliverable = Undeliverable(station, self.reports)
         self._announced: tuple[int, ...] = ()
         """The `View.lossy` for which the attached hosts were last made to attach again."""
 
@@ -116,7 +122,7 @@ class Sessions:
         # state is lost.
         station.save(record, *writes)
         station.send_to_host(channel, LinkOptions(station.settings.window_bytes, runs=True, properties=True))
-        station.send_to_host(channel, self._welcome(session, hello, ended))
+        station.send_to_host(channel, self._welcome(session, opening, ended))
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.hold(session)
         self.downlink.add(session)
@@ -153,6 +159,8 @@ class Sessions:
             clock_offset=station.wall - station.now,
             pages=Pages.resuming(*hello.retained),
             entries=SentEntries(record.stream.base_cursor),
+            opened_at=station.now,
+            opened_position=station.table.last_position,
             sent=record.stream.base_cursor,
             last_received_at=station.now,
             order=record.join or station.bound_order(record.host_id) or 0,
@@ -165,6 +173,10 @@ class Sessions:
         station = self.station
         superseded = station.superseded.get(station.name_of(host), ()) if station.superseded else ()
         return station.view.lossy + (() if host in superseded else superseded)
+
+    def has_untold_loss(self, host: int) -> bool:
+        """Return whether the host's replicated state lacks one of its `_losses`."""
+        return not set(self._losses(host)).issubset(self.station.registry.state(host).lossy)
 
     def announce_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, because the messages for its other number `number` were discarded."""
@@ -238,8 +250,8 @@ class Sessions:
             station.log(TOKEN, *record.host_id, hello.epoch, hello.token.given)
         log_session(station, record, hello.last_epoch, hello.cursor, record.gap or self._lacks_loss_notice(record))
 
-    def _welcome(self, session: HostSession, hello: Hello, ended: tuple[tuple[int, int, str], ...]) -> Welcome:
-        station, record = self.station, session.record
+    def _welcome(self, session: HostSession, opening: Opening, ended: tuple[tuple[int, int, str], ...]) -> Welcome:
+        station, record, hello = self.station, session.record, opening.hello
         settings = station.settings
         state = station.registry.state(record.host_id.number)
         base = base_of(station, record)
@@ -247,7 +259,7 @@ class Sessions:
         reports_loss = incarnation == record.host_id.incarnation and hello.last in station.view.final
         lost = range(first_lost, last_lost + 1) if reports_loss else range(0)
         absent = {*lost[-ABSENT_MAX:]}
-        if record.gap and covers(base, station.vector()):
+        if opening.skips or (record.gap and covers(base, station.vector())):
             skipped = skipped_refusals(station, record.host_id, hello.first_unacked) - absent
             absent.update(nlargest(ABSENT_MAX - len(absent), skipped))
         passed = state.floor if record.spool else base

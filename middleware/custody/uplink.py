@@ -12,10 +12,12 @@ get an earlier position than the subscription.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from itertools import chain, islice
 
 from roamcast.middleware.custody.expiry import Expiry, has_expired
 from roamcast.middleware.custody.isolation import Isolation
+from roamcast.middleware.custody.latency import DeliveryLatency
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
@@ -50,8 +52,9 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     UpFrame,
 )
-from roamcast.middleware.model.payloads import body_of, counted_size
+from roamcast.middleware.model.payloads import MARKER, body_of, counted_size
 from roamcast.middleware.model.rows import (
+    ASKS,
     CLOCK_MAX,
     FAMILIES_FROM,
     MESSAGE_KINDS,
@@ -98,6 +101,8 @@ UNKNOWN_OR_FORBIDDEN = (
     b"no such topic, or no right to use it (settings/topic-default, or the topic's own list); an operator can check "
     b"with `mss-station topics list`"
 )
+ONLY_DIRECT = b"only a direct message can ask for an arrival report, because any other has no single recipient"
+MAY_NOT_ASK = b"no right to ask for an arrival report, which shows when a host is online (settings/may-see-presence)"
 _RETAINED, _MAIL = Kind.RETAINED, Kind.MAIL  # reading a member of an enum is slow
 
 _Content = tuple[Kind, int, bytes]
@@ -135,7 +140,9 @@ class Uplink:
         live: Live,
         quotas: Quotas,
         isolation: Isolation,
+        without_request: Callable[[bytes], bytes],
     ) -> None:
+        self._without_request = without_request
         self.station = station
         self._isolation = isolation
         self.live = live
@@ -146,6 +153,7 @@ class Uplink:
         self.backpressure = backpressure
         self.sessions = sessions
         self.quotas = quotas
+        self.latency = DeliveryLatency(station)
         self._uack: dict[Channel, Record] = {}
         """The channels that get a UACK at the end of this tick, if they then still have a session of that stay."""
         self._early: dict[Channel, int] = {}
@@ -182,7 +190,8 @@ class Uplink:
         record = session.record
         match frame:
             case Ack(_, cursor, acked):
-                self._acknowledge(session, cursor, acked)
+                if self._acknowledge(session, cursor, acked):
+                    self.sessions.reports.acknowledged(record)
                 # On a slow uplink, a PING can wait behind queued ACKs for longer than its timeout. Without an answer to
                 # some of them, the agent would end the session.
                 record.unanswered_acks += 1
@@ -200,6 +209,7 @@ class Uplink:
             case Ping(_, cursor, acked, query):
                 record.unanswered_acks = 0
                 if self._acknowledge(session, cursor, acked):
+                    self.sessions.reports.acknowledged(record)
                     self.station.send_to_host(channel, self.subscriptions.answer(record, query, self._pong(session)))
                     self.subscriptions.report_ended(session)
             case LiveData():
@@ -388,6 +398,7 @@ class Uplink:
             return False
         stream.acknowledge(cursor)
         station.touched[record] = None
+        self.latency.sample(session, cursor)
         station.log(ACK, *session.host_id, session.epoch, cursor, *session.entries.acknowledge(cursor))
         if record.spool and record.spool[-1].position <= cursor:
             stream.checkpoint()
@@ -482,6 +493,8 @@ class Uplink:
             kind, addressee, body = self._on_topic(session, frame)
         else:
             kind, addressee, body = self._addressed(session, frame, needs_check)
+        if body.startswith(MARKER) and self._asks(body):
+            kind, addressee, body = self._with_request(host, (kind, addressee, body), needs_check)
         is_subscribing = isinstance(frame, TopicData) and frame.kind is Kind.SUB
         # A SUB repeats a subscription whose permission may exist only at another station, so a refusal could end a
         # valid one. If that station responds, the SUB waits for it. Otherwise it could be accepted and then ended,
@@ -505,6 +518,26 @@ class Uplink:
             if (setting := station.topics.denied_by(number, host, is_sending=not is_subscribing)) is not None:
                 self.quotas.report(host, "refused", setting)
         return kind, addressee, body
+
+    def _asks(self, payload: bytes) -> bool:
+        """Return whether a message asks for an arrival report."""
+        return self._without_request(payload) is not payload
+
+    def _with_request(self, host: int, content: _Content, needs_check: bool) -> _Content:
+        """Return the `content` of a message that asks for an arrival report, or a refusal if it may not ask."""
+        station = self.station
+        if content[0] is not _MAIL:
+            return Kind.REFUSED, host, ONLY_DIRECT
+        if not station.topics.may_watch(host):
+            if not needs_check:
+                self.quotas.report(host, "refused", "may-see-presence")
+            return Kind.REFUSED, host, MAY_NOT_ASK
+        return (Kind.REFUSED, host, PROVISIONAL_PERMISSION.encode()) if self._may_not_ask_yet(host) else content
+
+    def _may_not_ask_yet(self, host: int) -> bool:
+        """Return whether the host lacks the right to ask for a report, or has it only through a partial transfer."""
+        station = self.station
+        return not station.topics.may_watch(host) or station.catch_up.is_provisional(Kind.TOPIC, host, PRESENCE)
 
     def _apply_quotas(
         self, session: HostSession, frame: Data | TopicData, content: _Content, needs_check: bool
@@ -534,6 +567,10 @@ class Uplink:
         if kind is Kind.REFUSED:
             # Another station may accept this message with its timestamp, which must not outrank those of successors.
             station.merge_clock(timestamp)
+        if kind not in TOPIC_KINDS:
+            timestamp = 0
+            if body.startswith(MARKER) and (plain := self._without_request(body)) is not body:
+                body, timestamp = plain, ASKS  # a recipient that passed the header on would ask without knowing it
         row = station.write_row(
             kind,
             *session.host_id,
@@ -542,7 +579,7 @@ class Uplink:
             addressee=addressee,
             body=body,
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
-            timestamp=timestamp if kind in TOPIC_KINDS else 0,
+            timestamp=timestamp,
             expires=expires if kind in MESSAGE_KINDS else 0,
         )
         if kind in REFUSAL_KINDS:
@@ -570,6 +607,8 @@ class Uplink:
             return not senders.may_broadcast(host) or catch_up.is_provisional(Kind.BROADCAST, host, 0)
         if frame.to == EXPIRED:
             return False
+        if self._asks(frame.body) and self._may_not_ask_yet(host):
+            return True
         addressee = station.numbers.get(frame.to, 0)
         is_permitted = addressee and senders.may_send(host, addressee)
         return not is_permitted or catch_up.is_provisional(Kind.MAIL, host, addressee)

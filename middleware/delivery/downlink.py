@@ -98,6 +98,11 @@ class Downlink:
         end = self.places.end_of(session.channel) if self._served_to == last else None
         return last if end is None else end
 
+    def sent_to(self, record: Record) -> int:
+        """Return the last position sent in the record's newest session, or an upper bound after a crash."""
+        channel = record.channel
+        return record.stream.last_sent if channel is None else self.places.sent_to(self.station.channels[channel])
+
     def sessions_of(self, host: int) -> Sequence[HostSession]:
         """Return the sessions of the host number `host`."""
         return self._by_host.get(host, ())
@@ -121,7 +126,7 @@ class Downlink:
         """Note which attached hosts need a newly delivered entry that is not a broadcast."""
         position = row.position or 0
         match row.kind:
-            case Kind.MAIL | Kind.REFUSED:  # a direct message or a refusal, for one host
+            case Kind.MAIL | Kind.REFUSED | Kind.REPORT:  # for one host
                 for session in self._by_host.get(row.addressee, ()):
                     self._note(session.channel, None if row.lean else position)
             case Kind.SUB | Kind.UNSUB | Kind.NOSUB:

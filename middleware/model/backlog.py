@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Protocol
 
 from roamcast.middleware.model.rows import (
+    DIRECT_KINDS,
     FAMILIES_FROM,
     PRESENCE_KINDS,
     REFUSAL_KINDS,
@@ -40,7 +41,7 @@ def audience_of(row: Row) -> int:
     kind = row.kind
     if kind is Kind.BROADCAST:
         return EVERYBODY
-    if kind is Kind.MAIL or kind is Kind.REFUSED:
+    if kind in DIRECT_KINDS:
         return -row.addressee
     if kind in TOPIC_KINDS or kind in PRESENCE_KINDS:
         return row.addressee
@@ -68,6 +69,11 @@ class BacklogEntry(NamedTuple):
     family_rank: int = 0
     family_offset: int = 0
     """For a member of a topic family, `rank` and `offset` among the entries of all its members."""
+
+
+def is_asking(entry: BacklogEntry) -> bool:
+    """Return whether the entry asks for an arrival report, and is not a duplicate."""
+    return entry.audience < NOBODY and entry.row.asks
 
 
 class BacklogMessage(NamedTuple):
@@ -140,6 +146,9 @@ class Backlog(Protocol):
 
     def refusals(self, audience: int, limit: int) -> Sequence[BacklogMessage]:
         """Return the last `limit` refusals in a host's queue, newest first. Only this query may search a queue."""
+
+    def asking(self) -> Iterable[tuple[int, Vector]]:
+        """Return the audience of each host's queue that has entries with `Row.asks`, and the `cut` of the last one."""
 
     def of_stream(self, slot: int, first: int, limit: int) -> Sequence[BacklogEntry]:
         """Return the first `limit` entries of the stream `slot` with numbers from `first` on, in ascending order."""
@@ -244,6 +253,11 @@ class MemoryBacklog:
         """See `Backlog.refusals`."""
         queue = (self.entries[self._at[position]] for position in reversed(self._queues.get(audience, [])))
         return [BacklogMessage.of(entry) for entry in queue if entry.row.kind in REFUSAL_KINDS][:limit]
+
+    def asking(self) -> list[tuple[int, Vector]]:
+        """See `Backlog.asking`."""
+        cuts = {entry.audience: entry.cut for entry in self.entries.values() if is_asking(entry)}
+        return sorted(cuts.items())
 
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from roamcast.middleware.model.contact import NO_CONTACT, Contact
 from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 _OWNS_ALL: Vector = ()
@@ -137,6 +138,10 @@ class HostState:
     """True if this state came with a snapshot while the host was about to be forgotten (`station.forgetting`)."""
     stuck_since: int = 0
     """`read_at`, if the last PROGRESS entry has not raised the floor; otherwise 0."""
+    contact: Contact = NO_CONTACT
+    """When the newest incarnation was last heard, and what it has been sent (`state.contact`)."""
+    reported: Vector = ()
+    """The messages to this host that have their arrival reports in the log, if they ask (`state.unreported`)."""
 
     def __post_init__(self) -> None:
         if not self.joined_at:
@@ -192,6 +197,10 @@ class HostProgress(NamedTuple):
     """The entries that the station had delivered when it sent a WELCOME which the incarnation has confirmed."""
     is_guessed: bool = False
     """In a JOIN entry: as in `Contender`."""
+    contact: tuple[int, ...] = ()
+    """A packed `Contact`. Without one, an `epoch` implies that the host is attached."""
+    reported: Vector = ()
+    """Raises `HostState.reported`. Such an update has no other fields."""
 
 
 def pack_progress(updates: Sequence[HostProgress]) -> bytes:
@@ -245,6 +254,8 @@ def _progress(plain: Any) -> HostProgress:
         lossy=_integers(plain.lossy),
         welcomed_at=_integers(plain.welcomed_at),
         is_guessed=bool(plain.is_guessed),
+        contact=Contact.unpack(_integers(plain.contact)).pack() if plain.contact else (),
+        reported=_integers(plain.reported),
     )
 
 
@@ -254,7 +265,7 @@ def pack_state(state: HostState) -> bytes:
     The first of those fields has no meaning. Releases up to 0.6.0 stored a number there.
     """
     added = [0, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
-    added += [state.discarded_refusals, state.was_closed, state.stuck_since]
+    added += [state.discarded_refusals, state.was_closed, state.stuck_since, state.contact.pack(), state.reported]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -290,8 +301,9 @@ def unpack_state(data: bytes) -> HostState:
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        omitted: list[Any] = [0, (), (), (), (), (), False, 0]
-        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck = added + omitted[len(added) :]
+        omitted: list[Any] = [0, (), (), (), (), (), False, 0, (), ()]
+        added += omitted[len(added) :]
+        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck, contact, reported = added
         counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck)
         _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
@@ -322,6 +334,8 @@ def unpack_state(data: bytes) -> HostState:
             tuple(discarded),
             bool(was_closed),
             stuck,
+            Contact.unpack(_integers(contact)) if contact else NO_CONTACT,
+            _integers(reported) if reported else (),
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

@@ -14,6 +14,7 @@ from operator import attrgetter
 
 from roamcast.middleware.errors import InvariantError, ensure
 from roamcast.middleware.model.rows import (
+    DIRECT_KINDS,
     FAMILIES_FROM,
     PRESENCE_KINDS,
     TOPIC_KINDS,
@@ -167,7 +168,7 @@ class MessageTable:
     def _index(self, row: Row) -> None:
         if row.kind is Kind.BROADCAST:
             self._to_all.append(_position(row))
-        elif row.kind is Kind.MAIL or row.kind is Kind.REFUSED:
+        elif row.kind in DIRECT_KINDS:
             self._to_host.setdefault(row.addressee, []).append(_position(row))
         elif row.kind in TOPIC_KINDS or row.kind in PRESENCE_KINDS:
             self._to_topic.setdefault(row.addressee, []).append(_position(row))
@@ -188,8 +189,7 @@ class MessageTable:
             self.bytes_total -= row.held
             self.header_only_total -= row.lean
             if row.addressee:
-                is_direct = row.kind is Kind.MAIL or row.kind is Kind.REFUSED
-                (self._dropped_hosts if is_direct else self._dropped_topics).add(row.addressee)
+                (self._dropped_hosts if row.kind in DIRECT_KINDS else self._dropped_topics).add(row.addressee)
         del origin.rows[: len(dropped)]
         origin.floor = max(origin.floor, floor)
 
@@ -342,7 +342,7 @@ class MessageTable:
                 yield position, row
 
     def to_host(self, host: int, after: int) -> Iterator[tuple[int, Row]]:
-        """Yield (position, entry) of the direct messages and refusals for `host` after position `after`."""
+        """Yield (position, entry) of the direct messages, refusals and reports for `host` after position `after`."""
         positions = self._to_host.get(host, [])
         for index in range(bisect_right(positions, after), len(positions)):
             if (row := self.row_at(positions[index])) is not None:

@@ -80,8 +80,13 @@ REFUSAL_KINDS = frozenset({Kind.REFUSED, Kind.NOSUB})
 PRESENCE_KINDS = frozenset({Kind.ONLINE, Kind.OFFLINE})
 VALUE_KINDS = frozenset({Kind.RETAINED}) | PRESENCE_KINDS
 """The kinds that can become a topic's retained message."""
-STATION_KINDS = CONTROL_KINDS | PRESENCE_KINDS
+DIRECT_KINDS = frozenset({Kind.MAIL, Kind.REFUSED, Kind.REPORT})
+"""The kinds whose audience is the host `addressee`."""
+STATION_KINDS = CONTROL_KINDS | PRESENCE_KINDS | {Kind.REPORT}
 """The kinds that a station creates itself. Their `number` is not a host's sequence number."""
+
+ASKS = 1
+"""The `Row.timestamp` of a direct message that asks for an arrival report. That of any other is 0."""
 
 PRESENCE_PREFIX = "$presence/"
 """The name of a host's presence topic is this, followed by the host's name."""
@@ -155,7 +160,7 @@ class Row:
     """(epoch, cursor) of the sender's DATA: what it had received before sending. The audit derives causality from it.
     For presence, (rank of the incarnation, 0). For JOIN, the session and its first position."""
     addressee: int
-    """The host number for MAIL and REFUSED; the topic number for topics, subscriptions and presence; otherwise 0."""
+    """The host number for `DIRECT_KINDS`; the topic number for topics, subscriptions and presence; otherwise 0."""
     item: bytes | None
     """The payload: an encoded `Item`, exactly as hosts receive it. For ENROL and PROGRESS, see `pack_progress`; empty
     for other control entries. None if it is not in memory and must be loaded from the store."""
@@ -168,7 +173,8 @@ class Row:
     steps: Steps | None = None
     """The delta-encoded timestamps of an entry in transit; None in the message table."""
     timestamp: int = 0
-    """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies."""
+    """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies.
+    For a direct message, see `ASKS`."""
     expires: int = 0
     """As in `Item`."""
 
@@ -176,6 +182,11 @@ class Row:
     def held(self) -> int:
         """The payload bytes that this station holds, in memory or in the store."""
         return 0 if self.lean else self.size
+
+    @property
+    def asks(self) -> bool:
+        """Whether this is a direct message that asks for an arrival report."""
+        return self.timestamp == ASKS and self.kind is Kind.MAIL
 
     @property
     def id(self) -> MessageId:

@@ -6,9 +6,9 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
 from roamcast.middleware.model.backlog import EVERYBODY, BacklogMessage, queue_of
-from roamcast.middleware.model.rows import MESSAGE_KINDS, Kind, Row
+from roamcast.middleware.model.rows import DIRECT_KINDS, MESSAGE_KINDS, Kind, Row
 
-_MAIL, _BROADCAST, _REFUSED = Kind.MAIL, Kind.BROADCAST, Kind.REFUSED  # reading a member of an enum is slow
+_MAIL, _BROADCAST = Kind.MAIL, Kind.BROADCAST  # reading a member of an enum is slow
 
 Hosts = Container[int] | None
 """A set of host numbers; None for all hosts."""
@@ -58,7 +58,7 @@ class TableSums:
         self.by_queue: dict[int, int] = {}
         """With `by_sender`, the sums of the messages."""
         self.refusals: dict[int, int] = {}
-        """The sums of the refusals, by sender."""
+        """The sums of the refusals and arrival reports, by the sender that gets them."""
         self.count(rows, 1)
 
     def count(self, rows: Iterable[Row], sign: int) -> None:
@@ -71,8 +71,8 @@ class TableSums:
                 )
                 _change(self.by_sender, row.host, size)
                 _change(self.by_queue, queue, size)
-            elif kind is _REFUSED:
-                _change(self.refusals, row.host, size)
+            elif kind in DIRECT_KINDS:
+                _change(self.refusals, row.addressee, size)
 
 
 class BacklogSums:
@@ -91,5 +91,5 @@ class BacklogSums:
             _change(self.by_audience.setdefault(row.host, {}), audience, sign * row.size)
             if row.host not in self.totals:
                 del self.by_audience[row.host]
-        elif row.kind is _REFUSED:
-            _change(self.refusals, row.host, sign * row.size)
+        elif row.kind in DIRECT_KINDS:
+            _change(self.refusals, -audience, sign * row.size)

@@ -172,10 +172,14 @@ class Topics:
     def _own_family(self, member: int, host: int) -> Topic | None:
         return self._by_number.get(wildcard_of(member)) if owner_of(member) == host else None
 
+    def may_watch(self, host: int) -> bool:
+        """Return whether `host` may learn when others are online, whether or not presence is published."""
+        return self.watchers is None or host in self.watchers
+
     def may_receive(self, number: int, host: int) -> bool:
         """Return whether `host` may receive messages on the topic."""
         if number >= PRESENCE:
-            return self.presence and (self.watchers is None or host in self.watchers)
+            return self.presence and self.may_watch(host)
         topic = self._by_number.get(wildcard_of(number) or number)
         return topic is not None and (topic.receive is None or host in topic.receive)
 

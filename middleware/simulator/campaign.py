@@ -54,6 +54,7 @@ TABLE: dict[str, Scenario] = dict(
         _full_system("ttl", "like failover, with messages that expire"),
         _full_system("revocations", "like topics, with hosts that are revoked, erased and forgotten"),
         _full_system("upgrade", "any of these, with the hosts without tokens and header-only entries of old stores"),
+        _full_system("arrival", "one of the others, with direct messages that ask for arrival reports"),
         ("rollback", Scenario("a station goes back to an earlier state", draw_rollback, run_rollback)),
         ("lan", Scenario("configuration replication alone", draw_lan, run_lan)),
         ("cmd", Scenario("causal unicast (station mail) alone", draw_unicast, run_unicast)),

@@ -6,6 +6,7 @@ from collections.abc import Container
 
 from roamcast.middleware.model.delivery_log import (
     ACK,
+    ASKED,
     BEFORE,
     BEGINNING,
     DUPLICATE,
@@ -38,6 +39,8 @@ def order_events(row: Row, own: int, duplicates: Container[MessageId]) -> list[L
         events.append(Logged(DUPLICATE, (row.position, row.slot, row.n)))
     if row.expires:
         events.append(Logged(EXPIRY, (row.slot, row.n, row.expires)))
+    if row.timestamp and row.asks:
+        events.append(Logged(ASKED, (row.slot, row.n)))
     return events
 
 

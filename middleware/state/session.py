@@ -84,6 +84,9 @@ class HostSession:
     """The station's wall clock minus its monotonic clock at the start of the session."""
     pages: Pages
     entries: SentEntries
+    opened_at: int
+    opened_position: int
+    """The monotonic time and the end of the log at the start of the session."""
 
     # ---- changed by `delivery.places` ----
     sent: int

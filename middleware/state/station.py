@@ -24,6 +24,7 @@ from roamcast.middleware.model.effects import Channel, CloseChannel, Effect, Not
 from roamcast.middleware.model.host_frames import DownFrame, Refused
 from roamcast.middleware.model.host_state import HostProgress, pack_progress
 from roamcast.middleware.model.message_table import MessageTable
+from roamcast.middleware.model.reports import REPORTER
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
     FAMILIES_FROM,
@@ -62,6 +63,7 @@ from roamcast.middleware.state.registry import Registry
 from roamcast.middleware.state.retained import RetainedMessages
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.spools import Spools
+from roamcast.middleware.state.unreported import Unreported
 
 HLC_LIMIT = 1 << 53
 """The exclusive upper bound of a hybrid clock, in microseconds. Larger values are corrupt and would overflow stores."""
@@ -183,6 +185,7 @@ class StationState:
         self.queues = Queues(image.backlog)
         self.duplicates = Duplicates(usable.duplicates.values())
         self.registry = Registry(own, usable, self.table)
+        self.unreported = Unreported(self.table, image.backlog, self.registry, self.duplicates)
         self.retained = RetainedMessages(self.table, self.spools, usable)
         self.fifo = FifoEntity(own, self.view, settings, self.table, layout)
         self.expired_spans: dict[tuple[int, bool, bool], tuple[object, int, int]] = {}
@@ -360,6 +363,10 @@ class StationState:
         entry = self.hosts.get(number)
         return entry is not None and entry.gone
 
+    def is_forgotten(self, number: int) -> bool:
+        """Return whether this station has neither a state nor a name for the host."""
+        return number not in self.registry.states and number not in self.names
+
     def is_abandoned(self, topic: int) -> bool:
         """Return whether `topic` keeps no retained message any more: it was removed, or its owner has left."""
         return self.topics.was_removed(topic) or (FAMILIES_FROM < topic < PRESENCE and self.has_left(owner_of(topic)))
@@ -480,7 +487,9 @@ class StationState:
         n = self.causal.sent[self.own]
         self.hlc = max(self.wall, self.hlc + 1, timestamp)
         item = body
-        if kind not in CONTROL_KINDS:
+        if not host and kind is Kind.REPORT:  # the entry's id makes the key of this direct message unique
+            item = self.encode_item(Item(self.own, n, REPORTER, self.own, n, Kind.MAIL, body, time=self.wall))
+        elif kind not in CONTROL_KINDS:
             name = self.names[host]
             on_topic = (topic, timestamp or self.hlc) if topic else ("", 0)
             times = (self.wall, expires) if kind in MESSAGE_KINDS else (0, 0)

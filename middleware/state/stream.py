@@ -22,6 +22,7 @@ from roamcast.middleware.model.rows import (
     PRESENCE,
     SUBSCRIPTION_KINDS,
     HostId,
+    Kind,
     Row,
     SpoolItem,
     Vector,
@@ -78,7 +79,10 @@ def subs_after(station: StationState, record: Record, position: int) -> Subs:
 def pending_entries(
     station: StationState, record: Record, after: int, *, with_presence: bool = True, wanted: int = 0
 ) -> Iterator[PendingEntry]:
-    """Return the host's pending entries after position `after`, in order. `wanted` is as in `Queues.read`."""
+    """Return the host's pending entries after position `after`, in order. `wanted` is as in `Queues.read`.
+
+    Without presence, arrival reports are left out too: neither is worth a wake-up, or counts as a waiting message.
+    """
     base = base_of(station, record)
     subs, changes = subscriptions(station, record)
     if not with_presence:
@@ -86,9 +90,13 @@ def pending_entries(
         changes = [change for change in changes if change.topic < PRESENCE]
     boundary = station.table.first_logged - 1
     entries = _from_table(station, record.host_id.number, base, subs, changes, max(after, boundary))
+    if not with_presence:
+        entries = (item for item in entries if not (isinstance(item[1], Row) and item[1].kind is Kind.REPORT))
     if after < boundary and station.queues.entries:
         after = max(after, _skip_to(station, record, base))
-        entries = chain(_from_backlog(station, record.host_id.number, base, subs, changes, after, wanted), entries)
+        omitted = SUBSCRIPTION_KINDS if with_presence else SUBSCRIPTION_KINDS | {Kind.REPORT}
+        stored = _from_backlog(station, record.host_id.number, base, subs, changes, after, wanted, omitted)
+        entries = chain(stored, entries)
     if lost_bodies := station.lost_bodies:
         entries = (item for item in entries if (item[1].slot, item[1].n) not in lost_bodies)
     return entries
@@ -159,7 +167,14 @@ def _read(station: StationState, span: _Span, after: int, wanted: int) -> Iterat
 
 
 def _from_backlog(
-    station: StationState, host: int, base: Vector, subs: Subs, changes: Sequence[Change], after: int, wanted: int
+    station: StationState,
+    host: int,
+    base: Vector,
+    subs: Subs,
+    changes: Sequence[Change],
+    after: int,
+    wanted: int,
+    omitted: frozenset[Kind],
 ) -> Iterator[PendingEntry]:
     boundary = station.table.first_logged - 1
     spans = _spans(station, host, subs, changes)
@@ -180,7 +195,7 @@ def _from_backlog(
             applied(current, (change,))
             if change.position > after and change.number:
                 yield _change_entry(station, change)
-        if kind in SUBSCRIPTION_KINDS or is_covered(base, row):
+        if kind in omitted or is_covered(base, row):
             continue
         if is_header_only:  # the request for its body needs the whole entry
             yield position, station.queues.backlog.following(position - 1, 1)[0].row

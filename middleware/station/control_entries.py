@@ -12,9 +12,9 @@ from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.errors import ensure
 from roamcast.middleware.model.host_frames import NoSession, Refused
 from roamcast.middleware.model.host_state import HostProgress, HostState, Stage, unpack_progress
-from roamcast.middleware.model.rows import HostId, Kind, Row, enrolling_slot
+from roamcast.middleware.model.rows import HostId, Kind, Row, enrolling_slot, raised
 from roamcast.middleware.model.writes import HostEntry, PlaceRow, PutHost, Write
-from roamcast.middleware.state import contenders
+from roamcast.middleware.state import contact, contenders
 from roamcast.middleware.state.host_rules import (
     after_loss,
     after_new_incarnation,
@@ -91,6 +91,7 @@ class ControlEntries:
         is_highest = entry.stamp == (row.number, row.slot, row.n)
         if is_new:
             state = replace(after_new_incarnation(state, row, update), since=station.wall, stuck_since=state.read_at)
+            state = state if entry.gone else contact.after_binding(state, row)
         elif was_current:
             state = after_second_binding(state, row, update, is_highest=is_highest)
         if is_highest and row.kind is Kind.JOIN and row.slot == station.own:
@@ -121,7 +122,7 @@ class ControlEntries:
     def _leave(self, row: Row, place: PlaceRow) -> None:
         station = self.station
         entry = replace(station.hosts.get(row.host) or HostEntry(row.host, 0, (0, 0, 0), False), gone=True)
-        state = without_subscriptions(station.registry.state(row.host))
+        state = contact.without_contact(without_subscriptions(station.registry.state(row.host)))
         station.persist(place, self._put_entry(entry), station.registry.put(state))
         self._expiry.end_membership(row.host, Refused("gone", "this host has left"))
 
@@ -130,14 +131,24 @@ class ControlEntries:
         writes: list[Write] = [place]
         consequences: list[Callable[[], None]] = []
         for update in self._updates(row):
+            if update.reported:
+                writes += self._reported(update)
+                continue
             host_id = HostId(update.host, update.incarnation)
             is_current = station.is_current(host_id)
+            keeps_contact = is_current and not station.has_left(update.host)
+            if update.contact and contact.is_only_contact(update):
+                if keeps_contact and (known := station.registry.states.get(update.host)) is not None:
+                    writes.append(station.registry.put(contact.after_contact(known, update, row)))
+                continue
             if update.migrated and not is_current:
                 continue  # its floor covers a spool that the newer incarnation does not have
             writes += self._introduce(update.host)  # its ENROL entry may have been lost with a station
             before = station.registry.state(update.host)
             is_covered = partial(covers_change, station, self._current(update.host))
             state = after_progress(before, update, row, is_current=is_current, covers=is_covered, wall=station.wall)
+            if keeps_contact:
+                state = contact.after_contact(state, update, row)
             if update.migrated or update.lost:
                 number = update.lost[1] if update.lost else update.migrated[0]
                 state = station.registry.with_number(state, update.incarnation, number)
@@ -150,11 +161,23 @@ class ControlEntries:
             if (state.home, state.epoch, state.life) != (before.home, before.epoch, before.life):
                 station.moved[update.host] = None
             writes.append(station.registry.put(state))
+            self._sessions.undeliverable.review(update.host)
             consequences.append(partial(self._apply_to_records, update, before, state))
         station.persist(*writes)
         for consequence in consequences:
             consequence()
         self._watermark.renew()
+
+    def _reported(self, update: HostProgress) -> list[Write]:
+        """Raise a host's `reported`. That is no sign of life, so the rest of its state stays as it is."""
+        station, host = self.station, update.host
+        if station.is_forgotten(host):
+            return []
+        state = station.registry.state(host)
+        state = replace(state, reported=raised(state.reported, update.reported))
+        writes = [*self._introduce(host), station.registry.put(state)]
+        self._sessions.reports.progressed(host)
+        return writes
 
     def _current(self, host: int) -> HostId:
         entry = self.station.hosts.get(host)

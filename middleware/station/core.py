@@ -28,6 +28,7 @@ from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.retention import Retention
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
+from roamcast.middleware.custody.waiting import WaitingSurvey
 from roamcast.middleware.custody.watermark import Watermark
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.downlink import Downlink
@@ -58,6 +59,7 @@ from roamcast.middleware.model.view import GroupView, View
 from roamcast.middleware.model.writes import DurableState, PutRecord, PutRow, Write
 from roamcast.middleware.peer_link.effects import StreamCounters
 from roamcast.middleware.state.backpressure import Backpressure
+from roamcast.middleware.state.contact import without_contact
 from roamcast.middleware.state.host_rules import without_subscriptions
 from roamcast.middleware.state.log_events import begin_log, log_enrolled
 from roamcast.middleware.state.quotas import Quotas
@@ -91,6 +93,8 @@ class StationCore:
         image: The contents of the store. The core takes ownership of it.
         encode_item: The encoder of a message into the payload that hosts receive.
         layout: The initial cluster layout.
+        without_request: A function that removes the request for an arrival report from a payload. It returns the very
+            same object if there is none.
     """
 
     def __init__(
@@ -102,6 +106,7 @@ class StationCore:
         image: DurableState,
         encode_item: Callable[[Item], bytes],
         layout: Layout = FLAT,
+        without_request: Callable[[bytes], bytes] = lambda payload: payload,
     ) -> None:
         station = StationState(slot, founders, settings, image, encode_item, self._on_own_row, layout)
         self.station = station
@@ -131,10 +136,14 @@ class StationCore:
             self.live,
             self.quotas,
             self.failover.isolation,
+            without_request,
         )
         self.progress = ProgressPublisher(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
-        self.retention = Retention(station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas)
+        waiting = WaitingSurvey(station, self.downlink, self.progress)
+        self.retention = Retention(
+            station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas, waiting
+        )
         self.drain = Drain(station, self.sessions, self.admission)
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
@@ -221,6 +230,7 @@ class StationCore:
         if self._unused_items:
             station.persist(*self._unused_items)
         self.migration.start()
+        self.sessions.undeliverable.start()
         for record in station.all_records():
             is_unpublished = record.last_epoch > station.registry.state(record.host_id.number).epoch
             stream, end = record.stream, station.table.last_position
@@ -461,14 +471,14 @@ class StationCore:
         return number in station.registry.states
 
     def erase(self, number: int) -> None:
-        """Delete the presence and subscriptions of a revoked host, and retain none of its later messages.
+        """Delete the presence, contact and subscriptions of a revoked host, and retain none of its later messages.
 
         The core does not know who sent the messages that it has retained so far; see `topics_with_unknown_sender`.
         """
         station = self.station
         station.erased.add(number)
         state = station.registry.state(number)
-        if (emptied := without_subscriptions(state)) != state:
+        if (emptied := without_contact(without_subscriptions(state))) != state:
             station.persist(station.registry.put(emptied))
         self.erase_retained(PRESENCE | number)
         if station.retained.get(PRESENCE | number) is not None:
@@ -737,6 +747,8 @@ class StationCore:
         self.failover.run_timers()
         if not station.view.handing_over:
             self.admission.run_timers()
+            self.sessions.undeliverable.run_timers()
+            self.sessions.reports.run_timers()
             self.progress.run_timers()
             self.presence.run_timers()
             self.expiry.run_timers()
@@ -776,6 +788,8 @@ class StationCore:
     def _custody_deadline(self) -> int | None:
         return earliest(
             self.admission.next_deadline(),
+            self.sessions.undeliverable.next_deadline(),
+            self.sessions.reports.next_deadline(),
             self.progress.next_deadline(),
             self.presence.next_deadline(),
             self.expiry.next_deadline(),
@@ -1019,4 +1033,5 @@ class StationCore:
             bodies=self.bodies,
             retention=self.retention,
             live=self.live,
+            latency=self.uplink.latency,
         )

@@ -81,10 +81,16 @@ class Delivery:
                 self._control.placed(row, place)
             elif row.kind in PRESENCE_KINDS:
                 self._presence_placed(row, place)
+            elif not row.host:  # a REPORT
+                log_order(station, row)
+                station.persist(place)
+                self._downlink.placed(row)
             elif self._is_duplicate(row):
                 self._duplicate_placed(row, place)
             else:
                 self._message_placed(row, place)
+            if row.timestamp and row.asks:
+                self._sessions.undeliverable.placed(row)
             is_own_message = row.slot == station.own and row.kind not in STATION_KINDS
             if is_own_message and station.registry.entered.get((row.host, row.incarnation)) == row.number:
                 del station.registry.entered[row.host, row.incarnation]

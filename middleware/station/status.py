@@ -9,6 +9,7 @@ from typing import Any
 
 from roamcast.middleware.custody.admission import Admission
 from roamcast.middleware.custody.failover import Failover
+from roamcast.middleware.custody.latency import DeliveryLatency
 from roamcast.middleware.custody.retention import Retention
 from roamcast.middleware.delivery.bodies import Bodies
 from roamcast.middleware.delivery.places import Places
@@ -38,6 +39,7 @@ class CoreStatus:
     bodies: Bodies
     retention: Retention
     live: Live
+    latency: DeliveryLatency
 
     def complete(self) -> dict[str, Any]:
         """Return the totals and the state of all hosts."""

@@ -173,6 +173,11 @@ class StoredBacklog:
 
         return self._guard.run(read)
 
+    def asking(self) -> list[tuple[int, Vector]]:
+        """See `Backlog.asking`."""
+        ends = self._guard.run(lambda: inventory.ends(self._connection, inventory.ASKING))
+        return [(audience, self.cut_at(last or first)) for audience, (first, last) in ends.items()]
+
     def of_stream(self, slot: int, first: int, limit: int) -> list[BacklogEntry]:
         """See `Backlog.of_stream`."""
         return self._entries(OF_STREAM, (inventory.STREAM, slot), message_key(slot, 0) + max(first - 1, 0), limit)

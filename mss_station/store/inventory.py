@@ -26,6 +26,8 @@ FAMILY: Final = 3
 """The positions in the backlog of the topic family whose number is the owner."""
 SPOOLED: Final = 4
 """The message keys in `spool_item`. The owner is 0."""
+ASKING: Final = 5
+"""Those positions of `AUDIENCE` whose entries ask for an arrival report. A start finds them without a search."""
 
 ListId = tuple[int, int]
 """One of the kinds above, and an owner."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from roamcast.mss_station.store import columns, inventory, older_checksums, opening, tables
 from roamcast.mss_station.store.backlog import decode_entry
-from roamcast.mss_station.store.backlog_writes import lists_of
+from roamcast.mss_station.store.backlog_writes import LISTED, lists_of
 from roamcast.mss_station.store.checksums import Corrupt
 from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.loading import check_log
@@ -63,11 +63,11 @@ def _verify_inventory(connection: Connection) -> None:
 
 
 def _stored_keys(connection: Connection) -> Iterator[dict[inventory.ListId, list[int]]]:
-    cursor = connection.execute("SELECT audience, position, id FROM backlog WHERE checksum IS NOT NULL")
+    cursor = connection.execute(f"SELECT audience, {LISTED} FROM backlog WHERE checksum IS NOT NULL")
     while found := cursor.fetchmany(ROWS_PER_FETCH):
         queues = defaultdict(list)
-        for audience, position, key in found:
-            queues[audience].append((position, key))
+        for audience, position, key, asks in found:
+            queues[audience].append((position, key, asks))
         yield lists_of(queues)
     for (key,) in connection.execute("SELECT id FROM spool_item"):
         yield {(inventory.SPOOLED, 0): [key]}

@@ -32,6 +32,7 @@ BATCHES = {
     "failover": 30,
     "ttl": 30,
     "revocations": 30,
+    "arrival": 30,
     "upgrade": 30,
     "rollback": 30,
     "networks": 15,

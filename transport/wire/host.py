@@ -45,7 +45,7 @@ TOPIC_ELEMENTS: Final = 9
 """The shortest array lengths of an item without and with a topic."""
 ADDED_ELEMENTS: Final = 4
 """The elements that may follow: the properties, `time` with `expires`, and `is_placeholder`."""
-ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS}
+ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS | {Kind.REPORT}}
 """The kinds that a host can receive, by their number on the wire."""
 _FIRST_KIND_WITH_TOPIC: Final = int(Kind.TOPIC)
 LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)

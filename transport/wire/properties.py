@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Any
 
 from roamcast.middleware.model import payloads
+from roamcast.middleware.model.reports import ASKING_HEADER
 from roamcast.transport import limits
 from roamcast.transport.wire.cbor import NULL, Reader, encode
 from roamcast.transport.wire.schema import NAME, NATURAL, Field, Layout, group, integer, optional
@@ -30,6 +31,17 @@ def decode_properties(encoded: bytes) -> tuple[dict[str, str], MessageKey | None
     """Reverse `encode_properties`. Of a repeated header the last value counts."""
     texts, in_reply_to = plain_properties(encoded) if encoded else ([], None)
     return dict(zip(texts[::2], texts[1::2], strict=True)), in_reply_to
+
+
+def without_request(payload: bytes) -> bytes:
+    """Return a payload without the header that asks for an arrival report; `payload` itself if it has none."""
+    properties, body = payloads.split(payload)
+    if ASKING_HEADER.encode() not in properties:
+        return payload
+    headers, in_reply_to = decode_properties(properties)
+    if headers.pop(ASKING_HEADER, None) is None:
+        return payload
+    return payloads.join(encode_properties(headers, in_reply_to), body)
 
 
 def plain_properties(encoded: bytes) -> list[Any]:

@@ -6,6 +6,7 @@ import marshal
 from functools import lru_cache
 from typing import Any
 
+from roamcast.middleware.model import payloads
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import Item, Kind
 
@@ -25,6 +26,16 @@ def decode_item(data: bytes) -> Item:
     """Decode the result of `encode_item`."""
     slot, n, sender, incarnation32, number, kind, body, *more = marshal.loads(data)
     return Item(slot, n, sender, incarnation32, number, Kind(kind), body, *more)
+
+
+def with_request(body: bytes) -> bytes:
+    """Return the payload of a message that asks for an arrival report. No other message has properties."""
+    return payloads.join(b"?", body)
+
+
+def without_request(payload: bytes) -> bytes:
+    """Reverse `with_request`, and return any other payload itself."""
+    return payloads.body_of(payload)
 
 
 def brief(frame: Any) -> str:

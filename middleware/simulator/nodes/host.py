@@ -29,8 +29,12 @@ from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, NewIncarnation
 from roamcast.middleware.model.host_frames import DownFrame, UpFrame
+from roamcast.middleware.model.payloads import has_properties
+from roamcast.middleware.model.reports import REPORTER
+from roamcast.middleware.model.reports import Report as ArrivalReport
 from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
 from roamcast.middleware.simulator.engine.disk import Disk
+from roamcast.middleware.simulator.engine.items import with_request
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
 from roamcast.middleware.simulator.engine.world import Trace, World
 from roamcast.middleware.simulator.nodes.application import STATES, Behaviour
@@ -241,12 +245,14 @@ class HostNode:
 
     # ---- application ----
 
-    def submit(self, label: str, body: bytes, to: str | None, known: bool | None, ttl: int = 0) -> None:
+    def submit(
+        self, label: str, body: bytes, to: str | None, known: bool | None, ttl: int = 0, asks: bool = False
+    ) -> None:
         """Send a broadcast or a direct message. It counts as sent once it is durable at the host.
 
         `known` is the expected outcome; see `Sent.known` in `checkers/history.py`. A `ttl` of 0 is none.
         """
-        self._enter(label, (body, to, Kind.BROADCAST), ttl, to, known)
+        self._enter(label, (with_request(body) if asks else body, to, Kind.BROADCAST), ttl, to, known)
 
     def publish(self, label: str, what: str, topic: str, body: bytes, known: bool | None, ttl: int = 0) -> None:
         """Perform the operation `what` on a topic: "send", "retain", "sub" or "unsub".
@@ -270,6 +276,8 @@ class HostNode:
                 return
             self._labels[number] = label
             accepted.append(lambda: self._trace.report("sent", self.name, label, *details))
+            if has_properties(message[0]):
+                accepted.append(partial(self._trace.report, "asks", self.name, label))
             if ttl:
                 accepted.append(partial(self._trace.report, "expires", self.name, label, self._world.now + ttl))
 
@@ -342,6 +350,10 @@ class HostNode:
                 label = self._labels[event.number]
                 self._trace.report("changed", self.name, label, STATES[kind])
                 return label
+            case Delivered() if event.sender == REPORTER:
+                outcome, incarnation32, numbers = ArrivalReport.unpack(event.body)
+                for number in numbers:
+                    self._trace.report("outcome", self.name, self._label(incarnation32, number), outcome.value)
             case Delivered():
                 label = event.body.partition(b" ")[0].decode() or self.peers[event.sender].label_of(event)
                 stamp = (event.hlc, event.id[0])
@@ -361,9 +373,12 @@ class HostNode:
 
     def label_of(self, event: Delivered | Item) -> str:
         """Return the label of a message from this host that has no body."""
-        if event.incarnation32 == self.disk.state.incarnation & 0xFFFFFFFF:
-            return self._labels[event.number]
-        return self._former.get(event.incarnation32, {}).get(event.number, "")
+        return self._label(event.incarnation32, event.number)
+
+    def _label(self, incarnation32: int, number: int) -> str:
+        if incarnation32 == self.disk.state.incarnation & 0xFFFFFFFF:
+            return self._labels[number]
+        return self._former.get(incarnation32, {}).get(number, "")
 
     def _acknowledge(self, core: AgentCore, count: int, done: list[Callable[[], None]]) -> None:
         token = self._held[count - 1][0]

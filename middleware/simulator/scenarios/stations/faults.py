@@ -128,9 +128,9 @@ class Adversary:
                 self._send_on_topic(rng, host, label)
                 continue
             padding = rng.randint(0, self._options.padding)
-            host.submit(
-                label, label.encode() + b" " + bytes(padding), to, self._deployment.is_known(to), self._ttl(rng)
-            )
+            body, ttl = label.encode() + b" " + bytes(padding), self._ttl(rng)
+            asks = bool(to and self._options.confirm) and rng.random() < self._options.confirm
+            host.submit(label, body, to, self._deployment.is_known(to), ttl, asks)
 
     def _ttl(self, rng: Random) -> int:
         """Draw a message's lifetime; 0 for none."""

@@ -27,11 +27,14 @@ SCENARIOS = (
     "ttl",
     "revocations",
     "upgrade",
+    "arrival",
 )
 BASE_SCENARIOS = ("mixed", "mixed", "mixed", "few", "few", "group")
 """The scenarios to which `topics` and `mixed-live` add topics and live messages. One is drawn for each seed."""
 FAILOVER_BASE_SCENARIOS = ("mixed", "few", "group", "topics", "topics", "topics", "mixed-live", "composite")
 """The scenarios to which `failover` adds an outage, and `upgrade` the forms of old stores. Each seed draws one."""
+ARRIVAL_BASE_SCENARIOS = ("mixed", "few", "group", "group", "failover", "ttl", "revocations", "upgrade")
+"""The scenarios in which `arrival` lets messages ask for reports. Each seed draws one."""
 OUTAGES = ("kill", "freeze", "cut", "stop")
 
 
@@ -195,6 +198,8 @@ class Options(RunOptions):
     """Whether the link between two stations then fails for a while."""
     expiring: float
     """Probability that a message has a lifetime."""
+    confirm: float
+    """Probability that a direct message asks for an arrival report."""
 
     def lifetime_errors(self) -> tuple[int, int]:
         """Return the most by which a lifetime may be shorter and longer than its sender asked.
@@ -291,6 +296,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     """Return the options of a seed. Raises ValueError for an unknown scenario or option."""
     require_one_of("scenario", scenario, SCENARIOS)
     source = Draw(Options, seed, overrides)
+    is_arrival = scenario == "arrival"
+    scenario = source.choice("arrival flavour", *ARRIVAL_BASE_SCENARIOS) if is_arrival else scenario
     is_failover = scenario in ("failover", "ttl")
     is_upgrade = scenario == "upgrade"
     lifetimes = _draw_lifetimes(source) if scenario == "ttl" else {"expiring": 0.0}
@@ -309,7 +316,8 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
     )
     is_failover = is_failover or (is_upgrade and source.choice("upgrade outage", False, False, True))
     drawn |= _draw_failover(drawn, source) if is_failover else _NO_OUTAGE
-    return source.build(drawn | (_draw_upgrade(source) if is_upgrade else _NO_UPGRADE) | lifetimes)
+    drawn |= (_draw_upgrade(source) if is_upgrade else _NO_UPGRADE) | lifetimes
+    return source.build(drawn | (_draw_arrival(drawn, source) if is_arrival else {"confirm": 0.0}))
 
 
 _NO_UPGRADE = {"tokenless": 0.0, "header_bytes": 0, "strips_for_all": False, "upgrades": False}
@@ -328,6 +336,19 @@ def _draw_lifetimes(source: Draw[Options]) -> dict[str, Any]:
     pick = source.choice
     fixed = {"outage_lead": 0, "live_steps": 0}
     return {"expiring": pick("expiring", 0.2, 0.5, 1.0), "skew": pick("ttl skew", 0, 0, MS, 20 * MS), **fixed}
+
+
+def _draw_arrival(drawn: Mapping[str, Any], source: Draw[Options]) -> dict[str, Any]:
+    """Draw the requests for reports, and more of the events that end a backlog. No header-only entry can ask."""
+    pick = source.choice
+    has_operators = drawn["added_count"] or drawn["retired_count"] or drawn["lost_count"]
+    return {
+        "confirm": pick("confirm", 0.3, 1.0),
+        "mail": pick("arrival mail", 0.6, 0.9),
+        "header_bytes": 0,
+        "expiries_count": 0 if has_operators else pick("arrival expiries", 0, 0, 2, 6),
+        "leaves_count": pick("arrival leaves", 0, 0, 1),
+    }
 
 
 def _draw_upgrade(source: Draw[Options]) -> dict[str, Any]:

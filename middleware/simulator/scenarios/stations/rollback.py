@@ -19,6 +19,7 @@ from typing import Any
 
 from roamcast.middleware.model.effects import Notice
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.simulator.checkers.arrival import MarkChecker
 from roamcast.middleware.simulator.checkers.rollback import RollbackChecker
 from roamcast.middleware.simulator.engine.disk import Disk, apply_writes, copy_state
 from roamcast.middleware.simulator.engine.randomness import stream
@@ -69,7 +70,7 @@ class RollbackRun(Simulation):
     def __init__(self, seed: int, options: RollbackOptions, disk_faults: frozenset[str] = frozenset()) -> None:
         super().__init__(seed, options, disk_faults)
         self._events = RollbackChecker()
-        self.trace.listener = self._events.observe
+        self.trace.listener = MarkChecker(self._events.observe).observe
         self._rng = stream(seed, "rollback")
         self._victim = self.stations[self._rng.choice(self.group.slots)]
         self._forks = 0

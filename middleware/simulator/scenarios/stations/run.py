@@ -15,6 +15,7 @@ from typing import Any
 
 from roamcast.middleware.model.delivery_log import DUPLICATE, RESUMED
 from roamcast.middleware.model.settings import MS, SECOND
+from roamcast.middleware.simulator.checkers.arrival import ArrivalChecker
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
 from roamcast.middleware.simulator.checkers.lifetimes import Lifetimes
 from roamcast.middleware.simulator.checkers.live_order import LiveOrder
@@ -65,6 +66,9 @@ class Simulation(Run[Options]):
         self.checker = DeliveryChecker(gaps_allowed=bool(options.expiry or options.expiries_count), losses=losses)
         self.live = LiveOrder(options.live_skew)
         self.trace.listener = self.live.listener(self.checker.observe) if options.live else self.checker.observe
+        self.arrival = ArrivalChecker(self.checker, self.trace.listener, self._is_ended)
+        if options.confirm:
+            self.trace.listener = self.arrival.observe
         self.deployment = Deployment(seed, options, self.world, self.trace, self.group, disk_faults)
         self.radio = self.deployment.radio
         self.wired = self.deployment.wired
@@ -244,6 +248,7 @@ class Simulation(Run[Options]):
             late = ([unreported] if unreported else []) + self._leftovers(living)
             late = late or (unstable(self.group) if self.options.clusters else [])
             late = late or self._presence() or self._topic_differences(names)
+            late = late or self.arrival.unanswered(names, self.world.now)
             if not late:
                 self.checker.reset_missing()
             return late or self._missing(names)
@@ -289,6 +294,13 @@ class Simulation(Run[Options]):
                 lives.append(0)  # it has yet to deliver the enrolment, and then every expiry since
         return lives
 
+    def _is_ended(self, name: str) -> bool:
+        """Return whether the host has expired, left or been revoked at every station, or is unknown to all."""
+        number = self.group.named[name].number if name in self.group.named else 0
+        disks = [self.stations[slot].disk.state for slot in self.group.slots]
+        has_left = all(number not in disk.hosts or disk.hosts[number].gone for disk in disks)
+        return has_left or all(life % 2 for life in self._lives(name))
+
     def _replicated(self, name: str) -> list[set[str]]:
         return replicated_subscriptions(self.group, self.permissions.topics(), name)
 
@@ -329,6 +341,7 @@ class Simulation(Run[Options]):
             **(self._cluster_counts() if self.options.clusters else {}),
             **({"live": self.live.sent, "live-given": self.live.delivered} if self.options.live else {}),
             **self._failover_counts(),
+            **({f"outcome-{name}": n for name, n in self.arrival.outcomes.items()} if self.options.confirm else {}),
             "given-up": 0 if checker.losses is None else len(checker.losses.bodies),
         }
 
