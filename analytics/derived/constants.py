@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.ingest.bounds import EPOCH_MAX, TIME_MAX
+from roamcast.analytics.ingest.bounds import DIRECT_KINDS, EPOCH_MAX, TIME_MAX
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
 from roamcast.analytics.model.histograms import NEGATIVE, PER_DECADE
 from roamcast.analytics.model.ids import EPOCH_BITS, N_BITS, NEVER, SLOT_BITS
+from roamcast.analytics.model.requests import TIMES
 from roamcast.middleware.model.delivery_log import (
     BEFORE,
     DIGEST_MODULUS,
@@ -21,6 +22,7 @@ from roamcast.middleware.model.delivery_log import (
     SLOT_FACTOR,
 )
 from roamcast.middleware.model.host_frames import JOINED_AT
+from roamcast.middleware.model.reports import Outcome
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
     FAMILIES_FROM,
@@ -60,12 +62,15 @@ CONSTANTS: dict[str, Any] = {
     "ENROLLED": ENROLLED,
     "EXPIRED": EXPIRED,
     "LEFT": LEFT,
+    "DELIVERED": list(Outcome).index(Outcome.DELIVERED),
     "Kind": Kind,
-    "SENT_KINDS": set(Kind) - STATION_KINDS,
+    "SENT_KINDS": set(Kind) - STATION_KINDS - {Kind.REPORT},
+    "DIRECT_KINDS": DIRECT_KINDS,
     "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,
     "PUBLISHED_KINDS": TOPIC_KINDS | PRESENCE_KINDS,
     "SUBSCRIPTION_KINDS": SUBSCRIPTION_KINDS,
     "FACTS": {RENAMED.get(name, name): name for name in FACTS},
+    "REQUEST_TIMES": TIMES,
     "LIVE_ACCEPTED": ACCEPTED,
     "LIVE_HANDED": HANDED,
     "LIVE_HEARD": HEARD,

@@ -50,8 +50,8 @@ WHERE turn = 1
 -- One row for each message that a host has not acknowledged and will never receive, with its absence.
 --
 -- Nothing is kept for a host once its backlog has ended, so later broadcasts and topic messages are not discards. A
--- direct message is one even then, because a station accepted it before it knew. Presence does not count.
--- A row `is_new` unless an earlier night has counted it. Rows without a `cause` serve only the gap notices.
+-- direct message is one even then, because a station accepted it before it knew. Presence and arrival reports do
+-- not count. A row `is_new` unless an earlier night has counted it. Rows without a `cause` serve only the gap notices.
 {% set had_waited -%}
     (m.kind = {{ Kind.MAIL }} OR coalesce({{ pick('x.wall', 'a.station') }}, m.first_wall) <= a.ended_at)
 {%- endset %}

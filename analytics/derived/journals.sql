@@ -20,12 +20,12 @@ WHERE f.client IS NOT NULL
 -- One row for each delivery in a journal whose entry id stands for a different message in the stations' logs. A station
 -- that starts from an old copy of its directory assigns the same ids again until it notices, and then counts as lost.
 -- If its log is missing, the record of that loss may be missing too, so an origin with a gap on this day is also
--- considered.
+-- considered. In a journal, an arrival report has its entry's `n` as its number.
 SELECT g.client, g.log, x.id
 FROM {{ ref('given_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }}
 LEFT JOIN {{ ref('clients') }} s ON s.client = x.client
 WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', gaps_of_day) }} AND NOT x.has_origin))
-    AND (x.scope = {{ TO_NOBODY }} OR g.number <> x.number
+    AND (x.scope = {{ TO_NOBODY }} OR g.number <> if(x.kind = {{ Kind.REPORT }}, x.n, x.number)
         OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
 
 -- table journal_rows if any('given_events')

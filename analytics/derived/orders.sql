@@ -93,10 +93,12 @@ FROM {{ ref('backlog_entries') }}
 -- `message` identifies the message: it is the entry's id, or the lowest id of a message that was resent (see
 -- resends.sql). (`scope`, `target`) is the audience: everybody, a host, a topic, the sender itself or nobody. `place`
 -- is how far the sender had received when it sent. Presence has no sender, so there it is the rank of the host's
--- incarnation. `sent_at` is the time of acceptance. It is the earlier of the logged time, which may follow replication,
--- and the hybrid clock, which may be ahead. An entry `has_old_number` if an earlier night has settled its sequence
--- number, or if its message's first entry is in no log. It then `repeats_settled` and is for nobody, unless it is a
--- refusal, which always reaches the sender.
+-- incarnation. An arrival report has no sender either.
+--
+-- `sent_at` is the time of acceptance. It is the earlier of the logged time, which may follow replication, and the
+-- hybrid clock, which may be ahead. An entry `has_old_number` if an earlier night has settled its sequence number, or
+-- if its message's first entry is in no log. It then `repeats_settled` and is for nobody, unless it is a refusal, which
+-- always reaches the sender.
 {% set has_old_number -%}
     ({{ among('f.kind', SENT_KINDS) }} AND coalesce(f.number <= c.settled_number, false) AND NOT f.is_backlog
         {{ 'OR r.id IS NOT NULL' if any('unlogged_repeats') }})
@@ -112,7 +114,7 @@ SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, 
         ELSE {{ place('f.taken_epoch', 'f.taken_cursor') }} END AS place,
     CASE
         WHEN f.kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
-        WHEN f.kind IN ({{ Kind.MAIL }}, {{ Kind.REFUSED }}) THEN {{ TO_HOST }}
+        WHEN {{ among('f.kind', DIRECT_KINDS) }} THEN {{ TO_HOST }}
         WHEN {{ among('f.kind', PUBLISHED_KINDS) }} THEN {{ TO_TOPIC }}
         WHEN {{ among('f.kind', SUBSCRIPTION_KINDS) }} AND c.client IS NOT NULL THEN {{ TO_SENDER }}
         ELSE {{ TO_NOBODY }}

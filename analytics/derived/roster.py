@@ -17,6 +17,7 @@ from roamcast.analytics.ingest.loading import LoadedFiles
 from roamcast.analytics.model.backlog import Backlog, PackedTable
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OPEN, TORN, SegmentFile
 from roamcast.analytics.model.options import Options
+from roamcast.analytics.model.requests import REQUESTS
 
 Client = tuple[int, int]
 """(host number, incarnation)"""
@@ -74,6 +75,7 @@ def build_roster(
     backlog = options.backlog or Backlog.empty()
     _offer(workspace, "carried_entries", backlog.entries)
     _offer(workspace, "carried_pending", backlog.pending)
+    _offer(workspace, "carried_requests", options.requests or PackedTable.of([], REQUESTS))
     logged_slots = (slot for row in workspace.fetch("logged_slots") for slot in row.values())
     # A station that is down and whose hosts are forgotten may be in no event. The night must still wait for it.
     slots = sorted({*options.floor, *backlog.slots, *logged_slots})

@@ -17,6 +17,7 @@ _STAGES = {
     "comparing what the stations sent with what they owed": ("stretches", "sent"),
     "checking that messages reached only their recipients": ("audience",),
     "checking the order of deliveries": ("order", "causes", "timestamps", "overtaking"),
+    "checking the arrival reports": ("requests", "arrival_reports"),
     "checking the mail between stations": ("station_mail",),
     "checking the live messages": ("live",),
     "counting discarded messages": ("discards",),

@@ -31,6 +31,9 @@ TIME_MAX = 1 << 56
 STAMP_MAX = (1 << 53) - 1
 """The latest timestamp of a live message in microseconds, in the year 2255."""
 
+DIRECT_KINDS = frozenset({Kind.MAIL, Kind.REFUSED, Kind.REPORT})
+"""The kinds of entries whose addressee is the one host that receives them."""
+
 _slot, _n, _epoch, _time = (0, SLOT_MAX), (0, N_MAX), (0, EPOCH_MAX), (0, TIME_MAX)
 _position, _host, _small = (1 - PLACE_ZERO, PLACE_ZERO - 1), (0, (SLOT_MAX + 1 << 32) - 1), (0, 127)
 _topic = (0, (1 << 63) - 1)
@@ -46,6 +49,7 @@ BOUNDS = {
     "kind": _small,
     "what": _small,
     "gap": _small,
+    "outcome": _small,
     "host": _host,
     "addressee": _topic,
     "number": _time,
@@ -85,7 +89,10 @@ BOUNDS = {
 }
 """The lowest and the highest valid value of each column."""
 
-BY_KIND = {"addressee": (_host[1], range(Kind.TOPIC)), "taken_e": (_epoch[1], sorted(set(Kind) - PRESENCE_KINDS))}
+BY_KIND = {
+    "addressee": (_host[1], {*range(Kind.TOPIC), *DIRECT_KINDS}),
+    "taken_e": (_epoch[1], set(Kind) - PRESENCE_KINDS),
+}
 """The columns of `order` events that have a lower maximum for some kinds of entry, as (maximum, kinds)."""
 
 BY_EVENT = {
@@ -102,6 +109,7 @@ TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector
     "past": (SLOT_MAX, STAMP_MAX),
     "closed": (SLOT_MAX, SLOT_MAX, N_MAX),
     "ended_topics": (_topic[1],),
+    "numbers": (BOUNDS["number"][1],),
 }
 """The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 
@@ -149,7 +157,9 @@ def _valid_rows(event: str, columns: Columns) -> Flags:
 def _valid_lists(name: str, values: Any, lengths: Any) -> Flags:
     most: Any = N_MAX
     width = len(TUPLES.get(name, (N_MAX,)))
-    good: Flags = (lengths <= width * (N_MAX if name == "spool" else SLOT_MAX + 1)) & (lengths % width == 0)
+    good: Flags = (lengths <= width * (N_MAX if name in ("spool", "numbers") else SLOT_MAX + 1)) & (
+        lengths % width == 0
+    )
     if name in TUPLES:
         place = np.arange(len(values)) - np.repeat(np.cumsum(lengths) - lengths, lengths)
         most = np.array(TUPLES[name])[place % width]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from roamcast.analytics.model.backlog import Backlog
+from roamcast.analytics.model.backlog import Backlog, PackedTable
 from roamcast.analytics.model.counted import CountedPositions
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.discards import Discards
@@ -94,6 +94,8 @@ class Options:
     """The (host, incarnation) of each device that has taken its host's name, but has had no session."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await."""
+    requests: PackedTable | None = None
+    """The requests for arrival reports that earlier nights have carried, as `requests.REQUESTS`."""
     doubts: Sequence[Doubt] = ()
     """The doubts that the previous night has listed."""
     has_subscriptions: bool = True

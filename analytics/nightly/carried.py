@@ -36,7 +36,7 @@ STATE = "state.json"
 EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE = "state-events.parquet", "state-hosts.parquet", "state-doubts.parquet"
 BACKLOG_FILES = ("state-entries.parquet", "state-owed.parquet")
 COUNTED_FILE, DISCARDS_FILE = "state-counted.parquet", "state-discards.parquet"
-FORGOTTEN_FILE = "state-forgotten.parquet"
+FORGOTTEN_FILE, REQUESTS_FILE = "state-forgotten.parquet", "state-requests.parquet"
 
 Log = tuple[int, int]
 """(slot, generation) of a station's log."""
@@ -80,6 +80,8 @@ class CarriedState:
     """Like `reported`, they are updated also on a provisional day."""
     backlog: Backlog | None = None
     """The settled entries that hosts still await, if there are any."""
+    requests: PackedTable | None = None
+    """The requests for arrival reports that later nights must check, if there are any (see model/requests.py)."""
     acknowledged: dict[tuple[int, int], dict[int, LastAck]] = field(default_factory=dict)
     """The last settled entry of each origin that a host has acknowledged, by (host, incarnation) and slot."""
     sessionless: frozenset[tuple[int, int]] = frozenset()
@@ -125,6 +127,8 @@ class CarriedState:
             tables[DISCARDS_FILE] = state_tables.pack_discards(self.discards)
         if self.forgotten.ranges:
             tables[FORGOTTEN_FILE] = state_tables.pack_forgotten(self.forgotten)
+        if self.requests:
+            tables[REQUESTS_FILE] = self.requests
         if self.backlog:
             tables.update(zip(BACKLOG_FILES, (self.backlog.entries, self.backlog.pending), strict=True))
         return tables
@@ -163,8 +167,8 @@ class CarriedState:
             raise ValueError("unknown state format")
         is_old = plain["schema"] == old_states.SCHEMA
         digests = plain.get("backlog", {}) if is_old else plain["tables"]
-        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, DISCARDS_FILE, FORGOTTEN_FILE, *BACKLOG_FILES)
-        tables = {name: _table(read, name, digests[name]) for name in names if name in digests}
+        names = (EVENTS_FILE, HOSTS_FILE, DOUBTS_FILE, COUNTED_FILE, DISCARDS_FILE, FORGOTTEN_FILE, REQUESTS_FILE)
+        tables = {name: _table(read, name, digests[name]) for name in (*names, *BACKLOG_FILES) if name in digests}
         discards_since = int(plain["discards_since"]) if "discards_since" in plain else span(plain["day"])[1]
         return cls(
             day=plain["day"],
@@ -181,6 +185,7 @@ class CarriedState:
             ignored_later_subs=plain.get("ignored_later_subs", True),
             reported=frozenset(plain["reported"]),
             backlog=Backlog(*(tables[name] for name in BACKLOG_FILES)) if tables.keys() & BACKLOG_FILES else None,
+            requests=tables.get(REQUESTS_FILE),
             discards=state_tables.unpack_discards(tables.get(DISCARDS_FILE), discards_since),
             forgotten=state_tables.unpack_forgotten(tables.get(FORGOTTEN_FILE)),
             **(old_states.host_fields(plain) if is_old else _host_fields(plain, tables)),

@@ -167,6 +167,7 @@ def _check_day(source: Source, day: str, carried: CarriedState, margin: int, gra
         sessionless=carried.sessionless,
         acknowledged=carried.acknowledged,
         backlog=carried.backlog,
+        requests=carried.requests,
         doubts=carried.doubts,
         has_subscriptions=carried.has_subscriptions,
         ignored_later_subs=carried.ignored_later_subs,

@@ -18,6 +18,7 @@ from roamcast.analytics.model.doubts import BELOW_WINDOW, Doubt, awaited_station
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.model.options import Head, LastAck
+from roamcast.analytics.model.requests import REQUESTS
 from roamcast.analytics.nightly.carried import CarriedState, Log
 from roamcast.analytics.nightly.state_tables import Row
 from roamcast.middleware.model import delivery_log as events
@@ -75,6 +76,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
         has_subscriptions=carried.has_subscriptions,
         doubts=tuple(doubt.final(report.options.until) for doubt in _doubts(report, day)),
         backlog=_backlog(report),
+        requests=_requests(report),
         acknowledged=_acknowledged(report, carried),
         sessionless=frozenset(_sessionless(report)),
         forgotten=carried.forgotten,
@@ -113,6 +115,13 @@ def _backlog(report: Report) -> Backlog | None:
         PackedTable.of(workspace.stream("next_entries", schema), schema),
         PackedTable.of(workspace.stream("next_pending", PENDING), PENDING),
     )
+
+
+def _requests(report: Report) -> PackedTable | None:
+    if not report.workspace.any("requests"):
+        return None
+    table = PackedTable.of(report.workspace.stream("next_requests", REQUESTS), REQUESTS)
+    return table if table.file.metadata.num_rows else None
 
 
 def _acknowledged(report: Report, carried: CarriedState) -> dict[Client, dict[int, LastAck]]:

@@ -25,7 +25,14 @@ SELECT slot, coalesce(min(if(hlc >= {{ cutoff }}, n, NULL)), max(n) + 1) AS n FR
 
 -- query unsettled_files
 -- One row for each segment file that has an entry which stays unsettled. The next night must read these files again.
+-- That includes the `reported` event of such an entry, which may be in an earlier file, and one that is left unchecked
+-- just before midnight.
 SELECT DISTINCT file FROM {{ ref('order_events') }} WHERE n >= {{ lookup('slot', settled, 0) }}
+{% if any('reported_events') %}
+UNION
+SELECT file FROM {{ ref('reported_events') }}
+WHERE n BETWEEN {{ lookup('slot', settled, 0) }} AND {{ lookup('slot', cuts, NEVER) }} OR wall >= {{ margin_start }}
+{% endif %}
 
 -- query settled_stamps
 -- One row for each origin of which this night settles entries, with the vector timestamp of the last one. Timestamps
@@ -258,6 +265,30 @@ FROM {{ ref('facts') }} f SEMI JOIN {{ ref('next_carried_ids') }} b ON b.id = f.
 JOIN {{ ref('known_stamps') }} t ON t.id = f.id
 {% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} x ON x.id = f.id{% endif %}
 ORDER BY f.id
+
+-- query next_requests
+-- One row for each entry of a request that is carried: it is unsettled, or has no settled report.
+-- A closed request without a timely acknowledgement is kept for the time `session_retention`, in which another station
+-- may still report it as delivered. Once a gap may hide the evidence, no later night can check a request.
+WITH closed AS (
+    SELECT r.host, r.incarnation, r.number, r.is_timely, r.acked_at, r.skipped_at, r.due_at, r.hidden_from,
+        least(r.closed_at, o.wall, if(m.host IS NULL, NULL, {{ until }})) AS closed_at
+    FROM {{ ref('requests') }} r
+    LEFT JOIN (
+        SELECT host, incarnation, number, min(wall) AS wall FROM {{ ref('surviving_reports') }}
+        WHERE {{ n_of('report') }} < {{ lookup(slot_of('report'), settled, 0) }}
+        GROUP BY host, incarnation, number) o
+        ON o.host = r.host AND o.incarnation = r.incarnation AND o.number = r.number
+    LEFT JOIN {{ ref('overdue_requests') }} m
+        ON m.host = r.host AND m.incarnation = r.incarnation AND m.number = r.number)
+SELECT x.id, x.host, x.incarnation, x.number, x.recipient, x.sent_at, x.expires
+    {% for time in REQUEST_TIMES %}, r.{{ time }}{% endfor %}
+FROM {{ ref('request_entries') }} x
+JOIN closed r ON r.host = x.host AND r.incarnation = x.incarnation AND r.number = x.number
+WHERE {{ n_of('x.id') }} >= {{ lookup(slot_of('x.id'), settled, 0) }}
+    OR (r.hidden_from IS NULL
+        AND (r.closed_at IS NULL OR (NOT r.is_timely AND r.closed_at >= {{ until - session_retention }})))
+ORDER BY x.id, x.host, x.incarnation, x.number
 
 -- table kept_sessions
 -- One row for each session that is carried to the next night. A session is dropped only if the host saw a later one,

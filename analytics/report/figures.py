@@ -51,6 +51,7 @@ KINDS = {
     "topic": TOPIC_KINDS,
     "subscription": SUBSCRIPTION_KINDS,
     "presence": PRESENCE_KINDS,
+    "report": {Kind.REPORT},
 }
 """The kinds of messages as the report names them."""
 

@@ -11,6 +11,8 @@ HOST, SENT, SESSION, ORDER, MAIL, LIVE, NOWHERE = "host", "sent", "session", "or
 position in the order of `station`; a position in its inbox; HOST or ORDER for a live message; none."""
 STRETCH = "stretch"
 """The places from `other_place` to `place` were in a stretch that its host acknowledged."""
+REPORTED = "reported"
+"""The finding has no place. Its `other` is an arrival report."""
 
 _REPORT = "Keep the logs, and report the fault to Roamcast's developers with the log rows that the report cites."
 _RESEND = "Ask the sender to send the message again. " + _REPORT
@@ -214,6 +216,17 @@ KINDS: dict[str, Kind] = {
         "An agent skipped a message that had no lifetime, or whose lifetime had not ended.",
         _LIVE,
         HOST,
+    ),
+    "report_false": Kind(
+        "False arrival report",
+        "A sender was told that a message was delivered, but its recipient had not acknowledged it in time.",
+        "Treat the message as not delivered, whatever the sender's outbox says. " + _RESEND,
+        REPORTED,
+    ),
+    "report_missing": Kind(
+        "Arrival report missing",
+        "A message asked for an arrival report and its fate is decided, but no station has reported it.",
+        "The sender still waits, so give it the outcome that the finding states. " + _REPORT,
     ),
     "claim_order_differs": Kind(
         "Journal and station differ in order",

@@ -18,7 +18,7 @@ from roamcast.analytics.model.evidence import FORGED, SegmentFile
 from roamcast.analytics.model.ids import id_text, place_text, split_place
 from roamcast.analytics.model.tables import NO_CLIENT
 from roamcast.analytics.report.formatting import NAME_MAX, shown
-from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, NOWHERE, ORDER, SENT, SESSION, STRETCH, kind_of
+from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, NOWHERE, ORDER, REPORTED, SENT, SESSION, STRETCH, kind_of
 
 EVENTS_MAX = 12
 """The number of events shown per finding."""
@@ -32,6 +32,7 @@ QUERIES = {
     "stretch": "located_stretches",
     "receipt": "located_receipts",
     "cause": "located_receipts",
+    "report": "located_reports",
     "mail": "located_mail",
     "live": "located_live",
 }
@@ -154,6 +155,8 @@ class Positions:
             case "stretch":
                 positions = f"positions {row['low'] + 1} to {row['high']}"
                 return f"{self._host(request.client)} acknowledges {positions}; {row['count']} sent, {row['owed']} owed"
+            case "report":
+                return f"the report {message} is written"
             case "mail":
                 return f"mail {message} {row['happening']}"
             case "live":
@@ -228,6 +231,13 @@ def _at_send(finding: Mapping[str, Any]) -> Iterator[_Request]:
         yield _Request("receipt", client=finding["client"], **other)
 
 
+def _at_report(finding: Mapping[str, Any]) -> Iterator[_Request]:
+    message, report = _messages(finding)
+    if message["slot"]:
+        yield _Request("entry", finding["station"], remark=IN_ORDER, **message)
+    yield _Request("report", **report)
+
+
 def _at_position(finding: Mapping[str, Any]) -> Iterator[_Request]:
     for position in (finding["other_place"], finding["place"]):
         if finding["station"] and position:
@@ -258,6 +268,7 @@ _AT_PLACE = {
     SENT: _at_send,
     ORDER: _at_position,
     SESSION: _at_session,
+    REPORTED: _at_report,
     STRETCH: _at_stretch,
     NOWHERE: _at_station,
 }

@@ -17,6 +17,12 @@ SELECT w.request, if(x.is_sent, x.client, NULL) AS client, x.kind, x.addressee, 
 FROM {{ ref('wanted') }} w JOIN {{ ref('known_entries') }} x ON x.id = {{ id('w.slot', 'w.n') }}
 WHERE w.what = 'sender'
 
+-- query located_reports
+-- One row for each `reported` event of a wanted arrival report.
+SELECT w.request, r.station, r.seg, r.off, r.wall
+FROM {{ ref('wanted') }} w JOIN {{ ref('reported_events') }} r ON r.slot = w.slot AND r.n = w.n
+WHERE w.what = 'report'
+
 -- query located_sessions
 -- One row for each event that begins a wanted session.
 SELECT w.request, s.station, s.seg, s.off, s.wall

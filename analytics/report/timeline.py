@@ -217,6 +217,8 @@ class Timelines:
         kind, addressee = entry["kind"], entry["addressee"]
         if kind in PRESENCE_KINDS:
             return f"{self._names.topic(addressee)}, {'online' if kind == Kind.ONLINE else 'offline'}"
+        if kind == Kind.REPORT:
+            return f"an arrival report to {self._hosts.get(addressee, f'#{addressee}')}"
         if entry["scope"] is None:
             known = kind in CONTROL_ENTRIES
             return f"a control entry, {Kind(kind).name} ({CONTROL_ENTRIES[kind]})" if known else "a control entry"

@@ -6,7 +6,7 @@
 SELECT m.*, c.name AS sender,
     CASE
         WHEN kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
-        WHEN kind IN ({{ Kind.MAIL }}, {{ Kind.REFUSED }}) THEN {{ TO_HOST }}
+        WHEN {{ among('kind', DIRECT_KINDS) }} THEN {{ TO_HOST }}
         WHEN {{ among('kind', PUBLISHED_KINDS) }} THEN {{ TO_TOPIC }}
         WHEN {{ among('kind', SUBSCRIPTION_KINDS) }} THEN {{ TO_SENDER }}
     END AS scope,

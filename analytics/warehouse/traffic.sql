@@ -12,7 +12,7 @@ SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS
     coalesce(origin_label.name, concat('#', x.slot)) AS origin, sender_client.name AS sender,
     if(x.is_sent, x.number, NULL) AS number,
     CASE
-        WHEN x.kind < {{ Kind.TOPIC }} THEN NULL
+        WHEN x.kind < {{ Kind.TOPIC }} OR x.kind = {{ Kind.REPORT }} THEN NULL
         WHEN topic_label.name IS NULL THEN concat('#', x.addressee)
         WHEN x.addressee < {{ FAMILIES_FROM }} THEN topic_label.name
         WHEN x.addressee % {{ FAMILIES_FROM }} = 0 THEN concat(topic_label.name, '*')

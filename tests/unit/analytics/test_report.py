@@ -44,7 +44,7 @@ def test_a_clean_night() -> None:
         "2 stations; 6 new messages."
     )
     counts = made["counts"]
-    others = dict.fromkeys(("refused", "topic", "subscription", "presence"), 0)
+    others = dict.fromkeys(("refused", "topic", "subscription", "presence", "report"), 0)
     assert counts["messages"] == {"broadcast": 5, "mail": 1, **others}
     assert (counts["deliveries"], counts["hosts"], counts["hosts_active"], counts["stations"]) == (16, 3, 3, 2)
     assert counts["findings"] == {"violation": {}, "undecided": {}, "info": {}}
