@@ -118,6 +118,7 @@ def admin_page() -> Iterator[str]:
     yield "## Enrolment"
     yield from describe(f"{STATION}.admin.hosts.Hosts")
     yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting Removal ErasedHosts")
+    yield from each(STATION, "HostStatus WaitingMessage")
     yield "## Host groups and topics"
     yield from describe(f"{STATION}.admin.groups.Groups")
     yield from describe(f"{STATION}.Group")
@@ -169,6 +170,7 @@ def worker_page() -> Iterator[str]:
         yield from describe(f"{BRIDGE}.{name}", constructor=True)
     yield from each(BRIDGE, "send send_async InboxRow")
     yield "The [bridge's reference](../reference/bridge.md#inbox) describes these columns."
+    yield from each(BRIDGE, "OutcomeRow")
 
 
 def testing_page() -> Iterator[str]:

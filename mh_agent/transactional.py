@@ -19,6 +19,7 @@ from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.delivery.content import Headers, checked_key, payload_of
 from roamcast.mh_agent.options import topic_kind
 from roamcast.mh_agent.receipt import Receipt
+from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge
 from roamcast.middleware.mobile_host.lifetimes import Lifetime
@@ -87,6 +88,26 @@ class TransactionalAgent(Agent):
         """Return the sequence numbers of the messages in the outbox."""
         with self.lock:
             return set(self._driver.core.session.outbox.entries)
+
+    def last_key(self) -> MessageKey:
+        """Return the key of the present incarnation's last message. Its number is 0 if there is none."""
+        with self.lock:
+            session = self._driver.core.session
+            return self.name, session.outcomes.incarnation32, session.outbox.highest
+
+    def backlog_condition(self) -> Callable[[], bool]:
+        """Return a test for whether all that now waits at the station is acknowledged. Call it under the lock.
+
+        It can become true only through the answer to a later PING, such as that of `ask_for_backlog`.
+        """
+        with self.lock:
+            core = self._driver.core
+            mark = BacklogMark(core.session)
+        return lambda: mark.update() and mark.is_acknowledged and not core.parking.undelivered
+
+    def ask_for_backlog(self) -> None:
+        """Ask the station where the backlog ends, unless a PING is outstanding."""
+        self._driver.tick(AgentCore.probe)
 
     def queued(self) -> tuple[int, int]:
         """Return the number of messages in the outbox, and their bytes."""

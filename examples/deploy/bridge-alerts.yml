@@ -28,6 +28,12 @@ groups:
         annotations:
           summary: "Inbox rows of {{ $labels.job }} have failed. Read their error, then retry or delete them."
 
+      - alert: RoamcastBridgeOutcomesSetAside
+        expr: max by (job) (roamcast_bridge_outcomes_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Handlers of {{ $labels.job }} have failed on outcomes. Read their error, then call retry_outcome."
+
       - alert: RoamcastBridgeNotSubscribed
         expr: max by (job) (roamcast_bridge_subscriptions_missing) > 0
         for: 2m

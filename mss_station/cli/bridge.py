@@ -68,6 +68,13 @@ def add_parsers(commands: Commands) -> None:
         help="Delete finished rows after this time (default %(default)s).",
     )
     parser.add_argument(
+        "--keep-unclaimed",
+        type=seconds_argument,
+        default="7d",
+        metavar="DURATION",
+        help="Keep an outbox row for this time if no worker claims its outcome (default %(default)s).",
+    )
+    parser.add_argument(
         "--finished-bytes-max",
         type=_size_argument,
         metavar="SIZE",
@@ -178,8 +185,9 @@ def bridge(options: argparse.Namespace) -> int:
     url = os.environ.get(VARIABLE, "") if options.database is None else os.fsdecode(options.database)
     if not url.strip():
         raise UsageError(f"a bridge needs a database; pass --database URL, or set {VARIABLE}")
-    if not 0 <= options.keep <= KEEP_S_MAX:
-        raise UsageError("--keep must be from 0 to 36500d")
+    for name, seconds in (("--keep", options.keep), ("--keep-unclaimed", options.keep_unclaimed)):
+        if not 0 <= seconds <= KEEP_S_MAX:
+            raise UsageError(f"{name} must be from 0 to 36500d")
     hold_api, share = _read_holds(options)
     finished_bytes = 0 if hold_api is None else FINISHED_BYTES_WITH_HOLDS
     chosen = Options(
@@ -188,6 +196,7 @@ def bridge(options: argparse.Namespace) -> int:
         credential=read_credential(options.credential),
         subscribe=tuple(options.subscribe),
         keep_s=options.keep,
+        keep_unclaimed_s=options.keep_unclaimed,
         take_over=options.take_over,
         session_pooler=options.session_pooler,
         inbox_max=options.inbox_max,

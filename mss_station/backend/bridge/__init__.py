@@ -10,6 +10,7 @@ try:
         AsyncWorker,
         DjangoWorker,
         InboxRow,
+        OutcomeRow,
         SQLAlchemyWorker,
         Worker,
         send,
@@ -19,4 +20,4 @@ except ModuleNotFoundError as error:
     error.add_note(f"The bridge and its workers need the `backend` extra; {how_to_install('backend')}")
     raise
 
-__all__ = ["AsyncWorker", "DjangoWorker", "InboxRow", "SQLAlchemyWorker", "Worker", "send", "send_async"]
+__all__ = ["AsyncWorker", "DjangoWorker", "InboxRow", "OutcomeRow", "SQLAlchemyWorker", "Worker", "send", "send_async"]

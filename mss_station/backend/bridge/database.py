@@ -19,7 +19,7 @@ from roamcast.transport.url_secrets import redact_urls
 Connection = psycopg.Connection[tuple[Any, ...]]
 
 DEFAULT_SCHEMA: Final = "roamcast"
-REVISION: Final = 4
+REVISION: Final = 5
 """The revision of the schema that bridges and workers need; see schema.py."""
 MIGRATE: Final = "run `mss-station bridge --migrate` as the owner of its tables"
 CLIENT_DEFAULTS: Final = {

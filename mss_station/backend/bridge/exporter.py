@@ -21,7 +21,8 @@ from roamcast.mss_station.monitoring.server import Response, text_response
 PREFIX: Final = "roamcast_bridge_"
 STUCK_S: Final = 30.0
 COUNT_MAX: Final = 100_000
-OUTCOMES: Final = ("stored", "refused", "expired", "lost", "unknown")
+FINAL_STATES: Final = ("stored", "refused", "expired", "lost", "unknown")
+OUTCOMES: Final = ("delivered", "expired", "discarded", "gone", "refused", "lost", "unknown")
 
 
 def _count(table: str, state: str) -> str:
@@ -60,6 +61,9 @@ TABLE_GAUGES: Final = {
             "SELECT created_at FROM roamcast.outbox WHERE state = 'pending' ORDER BY id + 0 LIMIT 1",
         ),
     ),
+    "outcomes_open": (f"Sent outbox rows that wait for their outcome, up to {COUNT_MAX}.", _count("outcomes", "open")),
+    "outcomes_waiting": (f"Outcomes that wait for a worker, up to {COUNT_MAX}.", _count("outcomes", "waiting")),
+    "outcomes_failed": (f"Outcomes that were set aside, up to {COUNT_MAX}.", _count("outcomes", "failed")),
 }
 
 
@@ -113,9 +117,13 @@ class Exporter(Collector):
         ):
             yield CounterMetricFamily(PREFIX + name, about, value)
         sent = CounterMetricFamily(f"{PREFIX}sent", "Outbox rows that this bridge has finished.", labels=["state"])
-        for state in OUTCOMES:
-            sent.add_metric([state], progress.outcomes[state])
+        for state in FINAL_STATES:
+            sent.add_metric([state], progress.finished[state])
         yield sent
+        outcomes = CounterMetricFamily(f"{PREFIX}outcomes", "Outcomes that this bridge has set.", labels=["outcome"])
+        for outcome in OUTCOMES:
+            outcomes.add_metric([outcome], progress.outcomes[outcome])
+        yield outcomes
         live = CounterMetricFamily(f"{PREFIX}live", "Live rows that this bridge has taken.", labels=["result"])
         for result, count in sorted(progress.live_results.copy().items()):
             live.add_metric([result], count)

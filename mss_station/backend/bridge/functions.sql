@@ -276,10 +276,109 @@ SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
     DELETE FROM roamcast.suspects WHERE id = wanted AND (SELECT done_at FROM roamcast.inbox WHERE id = wanted) = now();
 $$;
 
+-- == Outcomes ==
+--
+-- Outcomes have a queue of their own (see schema_5.sql), so a worker that knows only the inbox never takes one.
+
+-- Claim up to n outcomes. Return their outbox rows, their attempts, and whether an earlier claim was rolled back.
+-- The xmax shows that, as for the inbox. It equals the xmin if the row's writer had locked the previous version.
+CREATE OR REPLACE FUNCTION roamcast.claim_outcomes_traced(n integer)
+RETURNS TABLE (entry roamcast.outbox, attempts integer, was_abandoned boolean) LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    moment CONSTANT timestamptz := clock_timestamp();
+    chosen bigint[];
+    due record;
+BEGIN
+    IF n IS NULL OR n NOT BETWEEN 1 AND 10000 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'claim_outcomes(n): n must be from 1 to 10000';
+    END IF;
+    IF current_setting('transaction_isolation') NOT IN ('read committed', 'read uncommitted') THEN
+        RAISE feature_not_supported USING MESSAGE = 'claim_outcomes(n) must see the claims of other workers; '
+            'use BEGIN ISOLATION LEVEL READ COMMITTED';
+    END IF;
+    -- The join passes over a row that was deleted, or that row security hides from the caller.
+    FOR due IN
+        SELECT q.id, q.attempts, q.xmax <> '0' AND q.xmax <> q.xmin AS was_abandoned, found.entry
+        FROM roamcast.outcomes AS q, LATERAL (
+            SELECT o AS entry FROM roamcast.outbox AS o WHERE o.id = q.id AND o.outcome IS NOT NULL LIMIT 1) AS found
+        WHERE q.state = 'waiting' AND q.due_at <= moment ORDER BY q.due_at, q.id + 0 LIMIT n FOR UPDATE OF q SKIP LOCKED
+    LOOP
+        chosen := array_append(chosen, due.id);
+        entry := due.entry;
+        attempts := due.attempts;
+        was_abandoned := due.was_abandoned;
+        IF entry.recipient IS NULL AND entry.topic IS NULL THEN
+            entry.recipient := substring(entry.in_reply_to FROM '^(.+)/[0-9]+/[0-9]+$');
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+    IF FOUND THEN
+        UPDATE roamcast.outcomes SET state = 'done', due_at = now() WHERE id = ANY (chosen);
+    END IF;
+END $$;
+
+-- Return up to n outbox rows whose outcome no worker has had, and mark those outcomes done in the caller's transaction.
+CREATE OR REPLACE FUNCTION roamcast.claim_outcomes(n integer DEFAULT 1) RETURNS SETOF roamcast.outbox LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN QUERY SELECT (entry).* FROM roamcast.claim_outcomes_traced(n);
+END $$;
+
+-- Undo the claim of an outcome. Delay it, or set it aside. Return its new state.
+-- The row is replaced, because an update would pass the claim's lock on to the new version, as a trace of a crash.
+CREATE OR REPLACE FUNCTION roamcast.fail_outcome(
+    id bigint, error text, attempts_max integer DEFAULT 8, delay interval DEFAULT NULL
+) RETURNS text LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    failed integer;
+    next_state text;
+BEGIN
+    DELETE FROM roamcast.outcomes AS q WHERE q.id = fail_outcome.id AND q.state || '' = 'done' AND q.due_at = now()
+    RETURNING q.attempts + 1 INTO failed;
+    IF NOT FOUND THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            'fail_outcome(%s): this transaction does not hold that outcome; take the savepoint after claim_outcomes(n)',
+            fail_outcome.id);
+    END IF;
+    next_state := CASE WHEN failed >= attempts_max THEN 'failed' ELSE 'waiting' END;
+    delay := CASE WHEN next_state = 'failed' THEN '0' ELSE coalesce(delay, make_interval(secs => 2 ^ least(failed - 1, 8))) END;
+    INSERT INTO roamcast.outcomes (id, state, due_at, attempts, error)
+    VALUES (fail_outcome.id, next_state, clock_timestamp() + delay, failed, left(fail_outcome.error, 2000));
+    RETURN next_state;
+END $$;
+
+-- Let an outcome that was set aside wait again. Return whether it was set aside.
+CREATE OR REPLACE FUNCTION roamcast.retry_outcome(id bigint) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE roamcast.outcomes AS q SET state = 'waiting', due_at = now(), attempts = 0
+    WHERE q.id = retry_outcome.id AND q.state || '' = 'failed';
+    RETURN FOUND;
+END $$;
+
 -- == Sending ==
+--
+-- A role may have rights on only some columns of the outbox, and a statement needs them for each column that it names.
+-- So the functions that applications call pass the rows without `confirm` on to functions that do not name it.
 
 -- Insert an outbox row whose body is text, and return its id.
 CREATE OR REPLACE FUNCTION roamcast.send(
+    recipient text DEFAULT NULL, body text DEFAULT '', topic text DEFAULT NULL, in_reply_to text DEFAULT NULL,
+    headers jsonb DEFAULT NULL, retain boolean DEFAULT false, ttl interval DEFAULT NULL, confirm boolean DEFAULT false
+) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    added bigint;
+BEGIN
+    IF confirm IS NOT TRUE THEN
+        RETURN roamcast.send_unconfirmed(recipient, body, topic, in_reply_to, headers, retain, ttl);
+    END IF;
+    INSERT INTO roamcast.outbox (recipient, body, topic, in_reply_to, headers, retain, ttl, confirm)
+    VALUES (recipient, convert_to(body, 'UTF8'), topic, in_reply_to, headers, retain, ttl, true) RETURNING id INTO added;
+    RETURN added;
+END $$;
+
+CREATE OR REPLACE FUNCTION roamcast.send_unconfirmed(
     recipient text DEFAULT NULL, body text DEFAULT '', topic text DEFAULT NULL, in_reply_to text DEFAULT NULL,
     headers jsonb DEFAULT NULL, retain boolean DEFAULT false, ttl interval DEFAULT NULL
 ) RETURNS bigint LANGUAGE plpgsql AS $$
@@ -294,6 +393,15 @@ END $$;
 -- Insert an outbox row for each distinct recipient, and return the id for each element. NULL counts as an empty array,
 -- because array_agg returns it for no rows. The name is not `send`, or calls with untyped literals would be ambiguous.
 CREATE OR REPLACE FUNCTION roamcast.send_each(
+    recipients text[], body text DEFAULT '', in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL,
+    ttl interval DEFAULT NULL, confirm boolean DEFAULT false
+) RETURNS bigint[] LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN CASE WHEN confirm THEN roamcast.send_list_confirmed(recipients, body, in_reply_to, headers, ttl, false)
+        ELSE roamcast.send_each_unconfirmed(recipients, body, in_reply_to, headers, ttl) END;
+END $$;
+
+CREATE OR REPLACE FUNCTION roamcast.send_each_unconfirmed(
     recipients text[], body text DEFAULT '', in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL,
     ttl interval DEFAULT NULL
 ) RETURNS bigint[] LANGUAGE plpgsql AS $$
@@ -317,6 +425,15 @@ END $$;
 -- Do as send_each does, but insert bulk rows. bulk_index.py explains their mark.
 CREATE OR REPLACE FUNCTION roamcast.send_bulk(
     recipients text[], body text DEFAULT '', in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL,
+    ttl interval DEFAULT NULL, confirm boolean DEFAULT false
+) RETURNS bigint[] LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN CASE WHEN confirm THEN roamcast.send_list_confirmed(recipients, body, in_reply_to, headers, ttl, true)
+        ELSE roamcast.send_bulk_unconfirmed(recipients, body, in_reply_to, headers, ttl) END;
+END $$;
+
+CREATE OR REPLACE FUNCTION roamcast.send_bulk_unconfirmed(
+    recipients text[], body text DEFAULT '', in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL,
     ttl interval DEFAULT NULL
 ) RETURNS bigint[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -337,8 +454,44 @@ BEGIN
         SELECT (ids -> name)::bigint FROM unnest(recipients) WITH ORDINALITY AS listed (name, place) ORDER BY place);
 END $$;
 
+-- Do the work of send_each or send_bulk for rows that ask for their outcome.
+CREATE OR REPLACE FUNCTION roamcast.send_list_confirmed(
+    recipients text[], body text, in_reply_to text, headers jsonb, ttl interval, is_bulk boolean
+) RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    ids jsonb;
+BEGIN
+    IF EXISTS (SELECT FROM unnest(recipients) AS name WHERE name IS NULL OR name = '*') THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            '%s(recipients): each element must be the name of one host, not NULL or *',
+            CASE WHEN is_bulk THEN 'send_bulk' ELSE 'send_each' END);
+    END IF;
+    EXECUTE format($insert$
+        WITH added AS (
+            INSERT INTO roamcast.outbox (recipient, body, in_reply_to, headers, ttl, confirm %s)
+            SELECT name, $2, $3, $4, $5, true %s FROM unnest($1) WITH ORDINALITY AS listed (name, place)
+            GROUP BY name ORDER BY min(place) RETURNING recipient, id)
+        SELECT jsonb_object_agg(recipient, id) FROM added
+    $insert$, CASE WHEN is_bulk THEN ', reason' END, CASE WHEN is_bulk THEN ', ''bulk''' END)
+    INTO ids USING recipients, convert_to(body, 'UTF8'), in_reply_to, headers, ttl;
+    RETURN ARRAY(
+        SELECT (ids -> name)::bigint FROM unnest(recipients) WITH ORDINALITY AS listed (name, place) ORDER BY place);
+END $$;
+
 -- Insert a live row whose body is text for each distinct recipient, or one for a topic. NULL counts as an empty array.
 CREATE OR REPLACE FUNCTION roamcast.send_live(
+    recipients text[] DEFAULT NULL, body text DEFAULT '', deadline interval DEFAULT NULL, topic text DEFAULT NULL,
+    in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL, confirm boolean DEFAULT false
+) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF confirm THEN
+        RAISE invalid_parameter_value USING MESSAGE =
+            'a live message is not acknowledged, so it has no outcome to confirm; call send_each with a ttl';
+    END IF;
+    PERFORM roamcast.send_live_unconfirmed(recipients, body, deadline, topic, in_reply_to, headers);
+END $$;
+
+CREATE OR REPLACE FUNCTION roamcast.send_live_unconfirmed(
     recipients text[] DEFAULT NULL, body text DEFAULT '', deadline interval DEFAULT NULL, topic text DEFAULT NULL,
     in_reply_to text DEFAULT NULL, headers jsonb DEFAULT NULL
 ) RETURNS void LANGUAGE plpgsql AS $$
@@ -413,7 +566,8 @@ END $$;
 CREATE OR REPLACE FUNCTION roamcast.check_outbox_right() RETURNS trigger LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF NOT has_table_privilege('roamcast.outbox', TG_OP) THEN
+    IF NOT (CASE TG_OP WHEN 'DELETE' THEN has_table_privilege('roamcast.outbox', TG_OP)
+            ELSE has_any_column_privilege('roamcast.outbox', TG_OP) END) THEN
         RAISE insufficient_privilege USING MESSAGE = format(
             'permission denied for live rows; grant %s on the table outbox to %s', TG_OP, current_user);
     END IF;
@@ -421,6 +575,25 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = format(
             'permission denied for live rows, because row security restricts %s on the table outbox; '
             'use a role that it does not restrict', current_user);
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- Refuse live rows that have a value in a column which the role could not set in the outbox.
+CREATE OR REPLACE FUNCTION roamcast.check_outbox_columns() RETURNS trigger LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    missing text;
+BEGIN
+    IF NOT has_table_privilege('roamcast.outbox', 'INSERT') THEN
+        SELECT string_agg(DISTINCT name, ', ') INTO missing FROM added, LATERAL (VALUES
+            ('recipient', recipient IS NOT NULL), ('topic', topic IS NOT NULL), ('body', body <> ''),
+            ('headers', headers IS NOT NULL), ('in_reply_to', in_reply_to IS NOT NULL)) AS columns (name, is_set)
+        WHERE is_set AND NOT has_column_privilege('roamcast.outbox', name, 'INSERT');
+        IF missing IS NOT NULL THEN
+            RAISE insufficient_privilege USING MESSAGE = format(
+                'permission denied for live rows; grant INSERT (%s) on the table outbox to %s', missing, current_user);
+        END IF;
     END IF;
     RETURN NULL;
 END $$;
@@ -442,6 +615,26 @@ BEGIN
 END $$;
 
 -- == Erasure ==
+
+-- Delete live rows for a role that may delete every outbox row, but has no such grant on the view. Return their number,
+-- or NULL for any other role. The function runs as its owner, so it asks the session for the caller's role.
+CREATE OR REPLACE FUNCTION roamcast.erase_live_rows(host text, topics text[]) RETURNS bigint LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+    dropped bigint;
+BEGIN
+    IF has_table_privilege(caller, 'roamcast.outbox', 'DELETE') AND (
+        SELECT NOT relrowsecurity OR rolbypassrls FROM pg_class, pg_roles
+        WHERE pg_class.oid = 'roamcast.outbox'::regclass AND rolname = caller
+    ) THEN
+        DELETE FROM roamcast.live_rows
+        WHERE recipient = host OR topic = ANY (topics)
+            OR recipient IS NULL AND topic IS NULL AND regexp_replace(in_reply_to, '/[0-9]+/[0-9]+$', '') = host;
+        GET DIAGNOSTICS dropped = ROW_COUNT;
+    END IF;
+    RETURN dropped;
+END $$;
 
 -- Delete the rows from a host, for it, and on the given topics. Return their number.
 CREATE OR REPLACE FUNCTION roamcast.erase(host text, topics text[] DEFAULT '{}') RETURNS bigint LANGUAGE plpgsql AS $$
@@ -475,11 +668,14 @@ BEGIN
         WHERE recipient = host OR topic = ANY (topics)
             OR recipient IS NULL AND topic IS NULL AND regexp_replace(in_reply_to, '/[0-9]+/[0-9]+$', '') = host;
         GET DIAGNOSTICS dropped = ROW_COUNT;
-    ELSE  -- The schema was restored without its grants, and those of earlier revisions were given again.
-        RAISE WARNING 'erase(host) has kept any live rows; grant SELECT, INSERT, UPDATE and DELETE on live to PUBLIC';
+    ELSE
+        dropped := roamcast.erase_live_rows(host, topics);
+        IF dropped IS NULL THEN  -- The caller is a function of the application that runs as its owner.
+            RAISE WARNING 'erase(host) has kept any live rows; grant SELECT and DELETE on live to %', current_user;
+        END IF;
     END IF;
     -- The agent's state has copies of recent messages until the bridge rewrites it.
     PERFORM pg_notify(nspname || '_outbox', 'erased') FROM pg_namespace
     WHERE oid = (SELECT relnamespace FROM pg_class WHERE oid = 'roamcast.outbox'::regclass);
-    RETURN received + sent + dropped;
+    RETURN received + sent + coalesce(dropped, 0);
 END $$;

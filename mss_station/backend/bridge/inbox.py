@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Subscription
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
 from roamcast.mss_station.backend.bridge.keys import key_text, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
@@ -63,6 +64,7 @@ def _row_of(event: Event, host: str) -> tuple[dict[str, Any], bytes] | None:
     if isinstance(event, Presence):
         timestamp, _slot = event.stamp
         row = {"kind": "presence", "sender": storable(event.host), "retained": event.retained, "stamp": timestamp}
+        row["time"] = min(timestamp / SECOND, TIME_MAX)  # the station's clock when it published the change
         return row, b"online" if event.online else b"offline"
     if isinstance(event, Subscription):
         ended = {"kind": "subscription_ended", "topic": storable(event.topic) or None}

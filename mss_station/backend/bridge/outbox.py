@@ -23,10 +23,12 @@ from typing import Any, Final
 
 from roamcast.mh_agent import MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge import bulk_index
 from roamcast.mss_station.backend.bridge.keys import key_text, read_key, storable
+from roamcast.mss_station.backend.bridge.outcomes import Outcomes
 from roamcast.mss_station.backend.bridge.row_messages import HEADER_BYTES_READ, HEADERS, LIMITS, message_of
-from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
+from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver, array_text
 
 BATCH: Final = LIMITS.outbox_entries // 2
 """The most rows that are queued at once. The agent's state remembers as many failed messages as its outbox can hold, so
@@ -43,7 +45,7 @@ RESTORED: Final = "the database was restored or another state had replaced this 
 # No value is read whole before its size is known. `before` is the size of the batch's earlier rows.
 TAKE: Final = f"""
 SELECT id, recipient, topic, CASE WHEN size <= {LIMITS.message_bytes_max} THEN body END, size, headers, in_reply_to,
-    retain, ttl, age
+    retain, ttl, age, confirm
 FROM (
     SELECT *, sum(least(size, {ROW_BYTES_MAX}) + coalesce(octet_length(headers), 0) + 200)
         OVER (ORDER BY place ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS before
@@ -52,7 +54,7 @@ FROM (
             octet_length(body) AS size, left(in_reply_to, 200) AS in_reply_to, retain, date_part('epoch', ttl) AS ttl,
             CASE WHEN ttl IS NOT NULL THEN date_part('epoch', clock_timestamp()) - date_part('epoch', created_at) END
                 AS age,
-            {HEADERS} AS headers
+            {HEADERS} AS headers, confirm
         FROM roamcast.outbox WHERE {{condition}} ORDER BY id + 0 LIMIT %s FOR NO KEY UPDATE SKIP LOCKED
     ) AS locked
 ) AS sized WHERE coalesce(before, 0) <= %s ORDER BY place
@@ -79,7 +81,7 @@ REVISE: Final = """
 WITH free AS (SELECT id FROM roamcast.outbox WHERE key = %(key)s FOR NO KEY UPDATE SKIP LOCKED), revised AS (
     UPDATE roamcast.outbox SET state = %(state)s, reason = %(reason)s, done_at = now()
     WHERE id = ANY (ARRAY(SELECT id FROM free)) AND state = 'stored' RETURNING id)
-SELECT (SELECT count(*) FROM revised), count(*) = (SELECT count(*) FROM free) FROM roamcast.outbox WHERE key = %(key)s
+SELECT ARRAY(SELECT id FROM revised), count(*) = (SELECT count(*) FROM free) FROM roamcast.outbox WHERE key = %(key)s
 """
 EXISTS: Final = "(SELECT true FROM roamcast.outbox WHERE {} ORDER BY id + 0 LIMIT 1)"
 PROBE_ANY: Final = f"{EXISTS.format(NEW)}, false"
@@ -92,8 +94,8 @@ WITH here AS (SELECT * FROM roamcast.origins WHERE origin = roamcast.origin()), 
     UPDATE roamcast.outbox SET state = 'unknown', reason = %(reason)s, done_at = now()
     WHERE state = 'new' AND id + 0 <= %(last)s
         AND NOT EXISTS (SELECT FROM fresh WHERE first_id <= id AND first_at <= created_at)
-    RETURNING id)
-SELECT count(*) FROM marked
+    RETURNING id, confirm)
+SELECT count(*), coalesce(array_agg(id) FILTER (WHERE confirm), '{}') FROM marked
 """
 IS_ORIGIN_RECORDED: Final = "SELECT 1 FROM roamcast.origins WHERE origin = roamcast.origin() AND first_id IS NULL"
 RECORD_ORIGIN: Final = """
@@ -115,9 +117,11 @@ class _Lane:
 
 
 class Outbox:
-    """The outbox table during one session. `outcomes` counts the rows that reach each final state."""
+    """The outbox table during one session. `finished` counts the rows that reach each final state."""
 
-    def __init__(self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Counter[str]) -> None:
+    def __init__(
+        self, session: DatabaseSession, agent: TransactionalAgent, outcomes: Outcomes, finished: Counter[str]
+    ) -> None:
         self.taken_at = 0.0
         """The last time at which there were ordinary rows to send, in monotonic seconds."""
         self.taken = 0
@@ -131,6 +135,7 @@ class Outbox:
         self._session = session
         self._agent = agent
         self._outcomes = outcomes
+        self._finished = finished
         self._pending: dict[int, Receipt] = {}
         """The receipts of the pending rows, by id."""
         self._revised: set[MessageKey] = set()
@@ -161,8 +166,9 @@ class Outbox:
         """
         with suppress(SessionOver):  # the agent's next write fails too
             values = {"reason": RESTORED, "last": self._last_id_at_start, "keep_newer": keep_newer}
-            [(count,)] = self._session.run(MARK_UNKNOWN, values)
-            self._outcomes["unknown"] += count
+            [(count, asking)] = self._session.run(MARK_UNKNOWN, values)
+            self._outcomes.note_failed(asking)
+            self._finished["unknown"] += count
             _log.warning("restored: %d rows are now unknown, because another copy may have sent them", count)
 
     def send(self) -> bool:
@@ -196,6 +202,7 @@ class Outbox:
             return 0
         messages: dict[int, Outgoing] = {}
         changes = []
+        asking = {row[0] for row in rows if row[-1]}
         for id, *columns in rows:
             if isinstance(message := message_of(*columns), Receipt):
                 changes.append(self._change(id, message))
@@ -203,11 +210,18 @@ class Outbox:
                 messages[id] = message
 
         def record(receipts: list[Receipt]) -> None:
-            for id, receipt in zip(messages, receipts, strict=True):
+            opened = []
+            for (id, message), receipt in zip(messages.items(), receipts, strict=True):
                 changes.append(self._change(id, receipt))
                 if receipt.key is not None:
-                    self._pending[id], lane.sizes[id] = receipt, len(messages[id].payload)
+                    self._pending[id], lane.sizes[id] = receipt, len(message.payload)
+                    if id in asking:
+                        opened.append((id, receipt.key, None if message.ttl is None else message.ttl / SECOND))
             self._session.run(RECORD, {"changes": json.dumps(changes)})
+            self._outcomes.open(opened)
+            self._outcomes.note_failed(
+                [change["id"] for change in changes if "state" in change and change["id"] in asking]
+            )
 
         self._agent.queue(list(messages.values()), record)
         may_be_cut = sum(row[4] + len(row[5] or "") * 4 + 200 for row in rows) > room_bytes
@@ -218,7 +232,7 @@ class Outbox:
         """Return an element for `RECORD`, and count a final state."""
         change = {"id": id, "key": receipt.key and key_text(receipt.key)}
         if receipt.state != "pending":
-            self._outcomes[receipt.state] += 1
+            self._finished[receipt.state] += 1
             change |= {"state": receipt.state, "reason": storable(receipt.reason) or None}
         return change
 
@@ -242,17 +256,18 @@ class Outbox:
             self._ordinary.sizes.pop(id, None)
             self._bulk.sizes.pop(id, None)
         stored, others = [], []
-        for id, key in self._session.run(LOCK, [_array(list(done))]):
+        for id, key in self._session.run(LOCK, [array_text(done)]):
             receipt = done[id]
             if receipt.state == "stored" and receipt.key is not None and key_text(receipt.key) == key:
                 stored.append(id)
             else:
                 others.append(self._change(id, receipt))
         if stored:
-            self._session.run(MARK_STORED, [_array(stored)])
-            self._outcomes["stored"] += len(stored)
+            self._session.run(MARK_STORED, [array_text(stored)])
+            self._finished["stored"] += len(stored)
         if others:
             self._session.run(RECORD, {"changes": json.dumps(others)})
+            self._outcomes.note_failed([change["id"] for change in others])
 
     def review(self) -> None:
         """Find the receipts of pending rows that have none in this session, and correct `stored` rows that failed."""
@@ -265,8 +280,9 @@ class Outbox:
         for key, receipt in failures.items():
             if key not in self._revised:
                 values = {"key": key_text(key), "state": receipt.state, "reason": storable(receipt.reason) or None}
-                [(count, is_complete)] = self._session.run(REVISE, values)
-                self._outcomes[receipt.state] += count
+                [(ids, is_complete)] = self._session.run(REVISE, values)
+                self._finished[receipt.state] += len(ids)
+                self._outcomes.note_failed(ids)
                 if is_complete:
                     self._revised.add(key)
 
@@ -286,8 +302,3 @@ class Outbox:
             if (receipt := self._agent.receipt(key)).state not in ("refused", "lost"):
                 break
             yield receipt
-
-
-def _array(ids: list[int]) -> str:
-    """Return the text of an array. The driver's own conversion is several times slower."""
-    return f"{{{','.join(map(str, ids))}}}"

@@ -9,14 +9,24 @@ from collections.abc import Container
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from roamcast.mh_agent import AgentClosed, AgentEnded, AgentSettings, Discontinuity, StateError, StateLost, Status
+from roamcast.mh_agent import (
+    AgentClosed,
+    AgentEnded,
+    AgentSettings,
+    Discontinuity,
+    Event,
+    StateError,
+    StateLost,
+    Status,
+)
 from roamcast.mh_agent.transactional import TransactionalAgent
-from roamcast.mss_station.backend.bridge import inbox
+from roamcast.mss_station.backend.bridge import inbox, schema
 from roamcast.mss_station.backend.bridge.capacity import Capacity
 from roamcast.mss_station.backend.bridge.database import Connection, Unusable
 from roamcast.mss_station.backend.bridge.group_check import UNKNOWN_SESSION
 from roamcast.mss_station.backend.bridge.live import LiveRows
 from roamcast.mss_station.backend.bridge.outbox import Outbox
+from roamcast.mss_station.backend.bridge.outcomes import Outcomes, is_report
 from roamcast.mss_station.backend.bridge.polling import Polling
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver
@@ -48,6 +58,8 @@ def serve(connection: Connection, options: Options, progress: Progress) -> None:
         # forgets that permission if this database session ends before the new incarnation has attached. So any state
         # that has attached before gets the permission. It has no other occasion to replace a state.
         [(has_attached,)] = session.run("SELECT has_attached FROM roamcast.bridge")
+        # A restore of the rows alone can bring back a version that admits earlier bridges.
+        session.run(f"UPDATE roamcast.bridge SET version = {schema.VERSION} WHERE version < {schema.VERSION}")
         try:
             agent = TransactionalAgent(
                 options.file,
@@ -91,12 +103,15 @@ class Owner:
         self._must_step_down = self._supports_long_poll = False
         self._has_unread = False
         """Whether the agent has events that the last iteration has left, as for a full inbox."""
+        self._left: list[Event] = []
+        """The events behind large reports, which the last iteration has taken from the agent and not handled."""
         self._has_logged_refusal = False
         self._maybe_erased = agent.queued_numbers()
         """The numbers of the messages that the agent had queued when the SQL function `erase` last ran. A new session
         assumes that it has just run."""
         with agent.lock, session.guard():
-            self._outbox = Outbox(session, agent, progress.outcomes)
+            self._outcomes = Outcomes(session, agent, progress.outcomes)
+            self._outbox = Outbox(session, agent, self._outcomes, progress.finished)
             self._live = LiveRows(session, agent, progress.live_results)
             self._subscriptions = Subscriptions(session, agent, options.subscribe)
         self._poller = select.poll()
@@ -143,6 +158,7 @@ class Owner:
         if now >= self._review_at:
             self._review_at = now + REVIEW_S
             self._outbox.review()
+            self._outcomes.review()
             if self._progress.is_attached:
                 self._outbox.record_origin()  # VACUUM FULL begins a new origin
             has_index = self._outbox.find_bulk_index()
@@ -151,12 +167,13 @@ class Owner:
         has_more = self._receive()
         self._outbox.record_due_receipts()
         status = self._agent.status
-        self._has_unread = bool(status["in_hand"])
+        self._has_unread = bool(status["in_hand"] or self._left)
         has_more |= self._live.send(status["state"] == "open")
         # Only a station can tell whether the state is a restored backup, so nothing is queued without one.
         if status["state"] == "open":
             has_more |= self._outbox.send()
             self._subscriptions.request(may_repeat=not self._progress.is_paused)  # the answers wait unread
+        has_more |= self._outcomes.work(status["state"] == "open", self._outbox.review)
         self._report(status)
         if now >= self._check_at:
             self._check_at = now + CHECK_S
@@ -177,12 +194,17 @@ class Owner:
         if not room and self._agent.status["state"] != "ended":  # the reason for an end follows the unread events
             return False
         try:
-            events = self._agent.receive_many(room or BATCH, timeout=0)
+            taken = self._left or self._agent.receive_many(room or BATCH, timeout=0)
         except AgentEnded as end:
             self._ended(str(end))
             return True
+        has_more = bool(self._left) or len(taken) == room
+        count = self._outcomes.observe(taken[: room or BATCH])
+        events, self._left = taken[:count], taken[count:]
         if events:
-            self._added = inbox.insert(self._session, self._agent.name, events)
+            self._added = inbox.insert(
+                self._session, self._agent.name, [each for each in events if not is_report(each)]
+            )
             self._capacity.use(self._added)
             self._polling.received_at = time.monotonic()
             self._progress.received += sum(usage.rows for usage in self._added.values())
@@ -191,7 +213,7 @@ class Owner:
             self._progress.discontinuities += kinds.count(Discontinuity)
             self._subscriptions.observe(events)
             self._agent.ack(events)
-        return len(events) == room
+        return has_more or bool(self._left)
 
     def _ended(self, reason: str) -> None:
         code, name = reason.partition(":")[0], self._agent.name
@@ -204,6 +226,9 @@ class Owner:
         elif code in ("replaced", "taken"):
             raise Unusable(ANOTHER_STATE.format(name=name, schema=self._options.database.schema))
         else:
+            self._outbox.review()
+            self._outcomes.give_up()
+            self._session.sync()
             raise Unusable(f"the membership of the host {name!r} has ended ({printable(reason)}); enrol a new host")
 
     def _report(self, status: Status) -> None:

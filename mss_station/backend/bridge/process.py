@@ -15,7 +15,7 @@ from typing import Final
 import psycopg
 
 from roamcast.mss_station.backend.bridge import bulk_index, holds, owner, ownership, pruning, schema
-from roamcast.mss_station.backend.bridge.database import Unusable
+from roamcast.mss_station.backend.bridge.database import Connection, Unusable
 from roamcast.mss_station.backend.bridge.exporter import Exporter
 from roamcast.mss_station.backend.bridge.group_check import GroupCheck
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
@@ -106,15 +106,25 @@ def _work(options: Options, progress: Progress) -> None:
             progress.stop.wait(RECONNECT_S)
 
 
+def _migrate_until_stopped(connection: Connection, options: Options, progress: Progress) -> bool:
+    """Migrate the schema if it is older, and return False if the bridge was stopped first."""
+    for pause_s in schema.migrate(connection, options.database, options.credential):
+        progress.problem, progress.alive_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
+        if progress.stop.wait(pause_s):
+            return False
+    return True
+
+
 def _run_session(options: Options, progress: Progress, group_check: GroupCheck) -> None:
     database = options.database
     with closing(database.connect("bridge")) as connection:
         ownership.prepare(connection, options.session_pooler)
         group_check.check(connection)
-        for pause_s in schema.migrate(connection, database, options.credential):
-            progress.problem, progress.alive_at = f"not migrated: {schema.BLOCKED}", time.monotonic()
-            if progress.stop.wait(pause_s):
+        try:
+            if not _migrate_until_stopped(connection, options, progress):
                 return
+        except schema.BridgeIsActive:
+            _log.info("migration_deferred: this bridge migrates the schema when it takes over from the earlier release")
         if options.hold_api is not None:
             ownership.announce_holds(connection, database)
         standby = StandbySide(lambda query, values: connection.execute(database.sql(query), values).fetchall(), options)
@@ -126,6 +136,8 @@ def _run_session(options: Options, progress: Progress, group_check: GroupCheck) 
                 return
         standby.withdraw()
         group_check.check(connection)  # the schema may have changed during the wait
+        if not _migrate_until_stopped(connection, options, progress):
+            return
         progress.problem, progress.role = "not attached: connecting to a station", "active"
         progress.takeovers += 1
         _log.info("active: this bridge owns the schema %s", database.schema)

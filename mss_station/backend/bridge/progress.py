@@ -29,6 +29,7 @@ class Options:
     inbox_bytes_max: int = 0
     finished_bytes_max: int = 0
     """0 is no limit."""
+    keep_unclaimed_s: float = 7 * 86_400
     hold_api: HoldApi | None = None
     share: Usage | None = None
     """The part of the inbox that one sender may fill; None without `hold_api`."""
@@ -62,6 +63,8 @@ class Progress:
     discontinuities: int = 0
     database_errors: int = 0
     received: int = 0
+    finished: Counter[str] = field(default_factory=Counter)
+    """The outbox rows by their final `state`."""
     outcomes: Counter[str] = field(default_factory=Counter)
     live_results: Counter[str] = field(default_factory=lambda: Counter(sent=0))
 

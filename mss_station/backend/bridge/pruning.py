@@ -13,11 +13,16 @@ import psycopg
 
 from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
+from roamcast.transport.limits import INT64_MAX
 
 ROWS: Final = 5_000
 INTERVAL_S_MAX: Final = 60.0
-FINISHED: Final = {"inbox": "state IN ('done', 'expired')", "outbox": "state NOT IN ('new', 'pending')"}
-SURPLUS: Final = FINISHED | {"outbox": "state IN ('stored', 'refused', 'expired') AND done_at IS NOT NULL"}
+SETTLED: Final = "(NOT confirm OR (SELECT true FROM roamcast.outcomes WHERE id = outbox.id) IS NULL)"
+"""Whether an outbox row waits neither for its outcome, nor for a worker to claim that."""
+FINISHED: Final = {"inbox": "state IN ('done', 'expired')", "outbox": f"state NOT IN ('new', 'pending') AND {SETTLED}"}
+SURPLUS: Final = FINISHED | {
+    "outbox": f"state IN ('stored', 'refused', 'expired') AND done_at IS NOT NULL AND {SETTLED}"
+}
 """The rows that a limit may delete early. A flood must not displace those that an operator has yet to look at."""
 SIZES: Final = {"inbox": ROW_BYTES, "outbox": "octet_length(body) + coalesce(pg_column_size(headers), 0)"}
 ROW_BYTES_MIN: Final = 1 << 10
@@ -29,6 +34,17 @@ SELECT done_at FROM (
     FROM roamcast.{table} WHERE {surplus} WINDOW newer AS (ORDER BY done_at DESC ROWS UNBOUNDED PRECEDING)
 ) AS finished WHERE rows > nullif(%s::numeric, 0) OR size > nullif(%s::numeric, 0) OR space > nullif(%s::numeric, 0)
 ORDER BY done_at DESC LIMIT 1
+"""
+PRUNE_OUTCOMES: Final = f"""
+WITH deleted AS (
+    DELETE FROM roamcast.outcomes WHERE id = ANY (ARRAY(
+        SELECT id FROM roamcast.outcomes
+        WHERE id > %s AND (
+            state = 'done' OR state = 'waiting' AND due_at <= now() - make_interval(secs => %s)
+            OR (SELECT confirm FROM roamcast.outbox WHERE id = outcomes.id) IS NOT TRUE)
+        ORDER BY id LIMIT {ROWS} FOR UPDATE SKIP LOCKED))
+    RETURNING id)
+SELECT count(*), max(id) FROM deleted
 """
 
 _log = logging.getLogger("roamcast.bridge")
@@ -59,6 +75,9 @@ def prune(table: str, options: Options, progress: Progress) -> None:
             while connection.execute(statement, [value]).rowcount == ROWS and not progress.stop.is_set():
                 pass
 
+        count, last = ROWS, -INT64_MAX
+        while table == "outbox" and count == ROWS and not progress.stop.is_set():
+            [(count, last)] = connection.execute(sql(PRUNE_OUTCOMES), [last, options.keep_unclaimed_s])
         delete(f"{FINISHED[table]} AND done_at <= now() - make_interval(secs => %s)", options.keep_s)
         if any(limits):
             query = NEWEST_EXCESS.format(table=table, size=SIZES[table], least=ROW_BYTES_MIN, surplus=SURPLUS[table])

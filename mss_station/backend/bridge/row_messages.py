@@ -8,6 +8,8 @@ from typing import Final
 
 from roamcast.mh_agent import AgentSettings, MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, outgoing, payload
+from roamcast.middleware.mobile_host.errors import BadHeaders
+from roamcast.middleware.model.reports import ASKING_HEADER
 from roamcast.mss_station.backend.bridge.keys import EVERY_HOST, read_key
 
 LIMITS: Final = AgentSettings()
@@ -29,6 +31,7 @@ def message_of(
     retain: bool,
     ttl_s: float | None,
     age_s: float | None,
+    confirm: bool = False,
 ) -> Outgoing | Receipt:
     """Return the message of a row, or the receipt of a row that cannot be sent."""
     try:
@@ -41,17 +44,30 @@ def message_of(
             recipient = key[0]
         if (recipient is None) == (topic is None):
             raise ValueError(f"set either recipient or topic; the recipient '{EVERY_HOST}' is every host")
+        if confirm and (topic is not None or recipient == EVERY_HOST):
+            raise ValueError(
+                "confirm needs one recipient, so a topic message or a broadcast has no outcome; "
+                "send a row to each host, as send_each does"
+            )
         if ttl_s is not None and ttl_s > 0 and (ttl_s := ttl_s - max(0.0, age_s or 0.0)) <= 0:
             return Receipt(state="expired")
         host = None if recipient == EVERY_HOST else recipient
-        return outgoing(_payload(body, headers, key), host, topic, retain, ttl_s)
+        return outgoing(_payload(body, headers, key, confirm), host, topic, retain, ttl_s)
     except ValueError as error:
         return Receipt(state="refused", reason=str(error))
 
 
 @lru_cache(maxsize=1)  # the rows for a list of recipients follow one another
-def _payload(body: bytes, headers: str | None, in_reply_to: MessageKey | None) -> bytes:
-    return payload(body, None if headers is None else _read_headers(headers), in_reply_to)
+def _payload(body: bytes, headers: str | None, in_reply_to: MessageKey | None, confirm: bool) -> bytes:
+    named = None if headers is None else _read_headers(headers)
+    if named and ASKING_HEADER in named:
+        raise ValueError(f"the header {ASKING_HEADER} is reserved; to get the outcome of an outbox row, set confirm")
+    if not confirm:
+        return payload(body, named, in_reply_to)
+    try:
+        return payload(body, (named or {}) | {ASKING_HEADER: ""}, in_reply_to)
+    except BadHeaders as error:
+        raise ValueError(f"{error} (confirm adds the header {ASKING_HEADER})") from None
 
 
 def _read_headers(text: str) -> dict[str, str]:

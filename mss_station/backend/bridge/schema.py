@@ -1,8 +1,10 @@
 """Create, check and migrate the schema.
 
-A bridge refuses a newer *version*. A *revision* is a change with which running bridges and workers keep working, so it
-is applied while they run. A function holds its number, which therefore travels with the definitions and not with the
-rows: logical replication and some dumps copy only the one or the other.
+A *revision* is a change with which running workers keep working. A function holds its number, which therefore travels
+with the definitions and not with the rows: logical replication and some dumps copy only the one or the other.
+
+A revision with which earlier bridges would go wrong also raises the *version*. A bridge refuses a newer version when it
+starts, and again when it becomes active. A migration takes the owner's lock, so none is active during the change.
 
 functions.sql has the current functions, and schema_N.sql has the tables, triggers and grants that revision N adds.
 """
@@ -21,7 +23,7 @@ from roamcast.mss_station.backend.bridge.database import MIGRATE, REVISION, Conn
 from roamcast.mss_station.backend.bridge.ownership import lock_key
 from roamcast.transport.identity.credential import Credential
 
-VERSION: Final = 1
+VERSION: Final = 2
 MIGRATION_LOCK_CLASS: Final = 0x524D434D
 LOCK_WAIT_S: Final = 0.2
 """Well below the server's `deadlock_timeout`, so that the migration gives way and never an application."""
@@ -34,10 +36,16 @@ SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class WHERE o
 _log = logging.getLogger("roamcast.bridge")
 
 
+class BridgeIsActive(Unusable):
+    """The schema cannot be migrated while another bridge owns it."""
+
+
 def migration(stored: int) -> str:
     """Return the SQL that leads from the revision `stored` to `REVISION`. An empty schema has revision 0."""
     names = [f"schema_{revision}.sql" for revision in range(stored + 1, REVISION + 1)]
     names.insert(0 if stored else 1, "functions.sql")  # their signatures need the first revision's tables
+    if 0 < stored < 5:
+        names.insert(0, "before_5.sql")
     steps = [resources.files(__package__).joinpath(name).read_text() for name in names]
     number = f"CREATE OR REPLACE FUNCTION roamcast.revision() RETURNS integer LANGUAGE sql AS 'SELECT {REVISION}';"
     return "\n".join([*steps, number, "GRANT EXECUTE ON FUNCTION roamcast.revision() TO PUBLIC;"])
@@ -71,7 +79,7 @@ def stored_revision(connection: Connection, database: Database, credential: Cred
 
 
 def migrate(connection: Connection, database: Database, credential: Credential) -> Iterator[float]:
-    """Bring the schema to `REVISION` in one transaction. Raises Unusable, psycopg.Error.
+    """Bring the schema to `REVISION` in one transaction. Raises BridgeIsActive, Unusable, psycopg.Error.
 
     Writers queue behind a migration that waits for a lock, so it soon gives up. It then yields the seconds for which
     the caller should pause before the next attempt.
@@ -109,9 +117,14 @@ def migrate(connection: Connection, database: Database, credential: Credential) 
 def _apply(connection: Connection, database: Database, credential: Credential, wait_s: float) -> None:
     if revision := stored_revision(connection, database, credential):
         connection.execute(database.sql(AS_OWNER))  # or the bridge could not use what an administrator has added
-        if revision == 1:  # only the step from there changes the outbox
-            connection.execute(f"SET LOCAL lock_timeout = '{wait_s}s'")
-            connection.execute(database.sql("LOCK roamcast.outbox IN EXCLUSIVE MODE"))
+        [(is_free,)] = connection.execute("SELECT pg_try_advisory_xact_lock(%s::int, %s::int)", lock_key(database))
+        if not is_free:
+            raise BridgeIsActive(
+                f"the schema {database.schema} has revision {revision}, and a bridge of an earlier release is active; "
+                "stop all such bridges, and try again"
+            )
+        connection.execute(f"SET LOCAL lock_timeout = '{wait_s}s'")
+        connection.execute(database.sql("LOCK roamcast.outbox IN ACCESS EXCLUSIVE MODE"))
         connection.execute(f"SET LOCAL lock_timeout = '{LOCK_WAIT_S}s'")
     # IF NOT EXISTS would need the right to create schemas even if an administrator has made this one.
     elif not connection.execute("SELECT FROM pg_namespace WHERE nspname = %s", [database.schema]).rowcount:

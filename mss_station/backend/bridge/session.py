@@ -9,7 +9,7 @@ written since, or the tables were restored, even if the advisory lock has failed
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, cast
 
@@ -148,6 +148,11 @@ class DatabaseSession:
                 raise SessionOver("the state was changed by another bridge, or restored")
         self._last += 1
         self._records = []
+
+
+def array_text(numbers: Iterable[float | None]) -> str:
+    """Return the text of an array. The driver's own conversion is several times slower."""
+    return f"{{{','.join(map(str, numbers))}}}".replace("None", "NULL")
 
 
 def checked(result: PGresult) -> PGresult:

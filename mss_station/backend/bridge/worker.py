@@ -16,10 +16,10 @@ from roamcast.mss_station.backend.bridge.workers.connectors import AsyncConnecto
 from roamcast.mss_station.backend.bridge.workers.drivers import is_a, run_blocking
 from roamcast.mss_station.backend.bridge.workers.errors import WrongConnection
 from roamcast.mss_station.backend.bridge.workers.loop import Loop
-from roamcast.mss_station.backend.bridge.workers.row import InboxRow
+from roamcast.mss_station.backend.bridge.workers.row import InboxRow, OutcomeRow
 from roamcast.mss_station.backend.bridge.workers.sending import send, send_async
 
-__all__ = ["AsyncWorker", "DjangoWorker", "InboxRow", "SQLAlchemyWorker", "Worker", "send", "send_async"]
+__all__ = ["AsyncWorker", "DjangoWorker", "InboxRow", "OutcomeRow", "SQLAlchemyWorker", "Worker", "send", "send_async"]
 
 
 class Worker:
@@ -31,7 +31,10 @@ class Worker:
 
     Args:
         url: The database, as for the bridge.
-        handler: Called with the connection and one row. It cannot be `async`, and must not commit.
+        handler: Called with the connection and one row. It cannot be `async`, and must not commit. With None, the
+            worker handles only outcomes.
+        on_outcome: Called in the same way with each outbox row that was sent with `confirm`, once it has its outcome.
+            A worker without it leaves the outcomes to others.
         schema: The bridge's `--schema`.
         batch: An upper limit on the rows in one transaction. It has no effect, because each row has its own.
         attempts_max: The number of failures after which a row is set aside.
@@ -47,8 +50,9 @@ class Worker:
     def __init__(
         self,
         url: str,
-        handler: Callable[[psycopg.Connection[Any], InboxRow], object],
+        handler: Callable[[psycopg.Connection[Any], InboxRow], object] | None,
         *,
+        on_outcome: Callable[[psycopg.Connection[Any], OutcomeRow], object] | None = None,
         schema: str = DEFAULT_SCHEMA,
         batch: int = 10,
         attempts_max: int = 8,
@@ -57,7 +61,7 @@ class Worker:
         if not isinstance(url, str):
             raise WrongConnection(url, "pass a URL, or use DjangoWorker, SQLAlchemyWorker or AsyncWorker")
         connector = PsycopgConnector(Database(url, schema))
-        self._claim_loop = Loop(connector, handler, schema, batch, attempts_max, fair, timeout=None)
+        self._claim_loop = Loop(connector, handler, on_outcome, schema, batch, attempts_max, fair, timeout=None)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""
@@ -92,8 +96,9 @@ class DjangoWorker(Worker):
 
     def __init__(
         self,
-        handler: Callable[[Any, InboxRow], object],
+        handler: Callable[[Any, InboxRow], object] | None,
         *,
+        on_outcome: Callable[[Any, OutcomeRow], object] | None = None,
         using: str = "default",
         schema: str = DEFAULT_SCHEMA,
         batch: int = 10,
@@ -103,7 +108,7 @@ class DjangoWorker(Worker):
     ) -> None:
         from roamcast.mss_station.backend.bridge.workers.django_connector import DjangoConnector
 
-        self._claim_loop = Loop(DjangoConnector(using), handler, schema, batch, attempts_max, fair, timeout)
+        self._claim_loop = Loop(DjangoConnector(using), handler, on_outcome, schema, batch, attempts_max, fair, timeout)
 
 
 class SQLAlchemyWorker(Worker):
@@ -126,8 +131,9 @@ class SQLAlchemyWorker(Worker):
     def __init__(
         self,
         engine: Any,
-        handler: Callable[[Any, InboxRow], object],
+        handler: Callable[[Any, InboxRow], object] | None,
         *,
+        on_outcome: Callable[[Any, OutcomeRow], object] | None = None,
         schema: str = DEFAULT_SCHEMA,
         batch: int = 10,
         attempts_max: int = 8,
@@ -136,7 +142,9 @@ class SQLAlchemyWorker(Worker):
     ) -> None:
         from roamcast.mss_station.backend.bridge.workers.sqlalchemy_connector import SQLAlchemyConnector
 
-        self._claim_loop = Loop(SQLAlchemyConnector(engine), handler, schema, batch, attempts_max, fair, timeout)
+        self._claim_loop = Loop(
+            SQLAlchemyConnector(engine), handler, on_outcome, schema, batch, attempts_max, fair, timeout
+        )
 
 
 class AsyncWorker:
@@ -156,8 +164,9 @@ class AsyncWorker:
     def __init__(
         self,
         database: Any,
-        handler: Callable[[Any, InboxRow], Awaitable[object]],
+        handler: Callable[[Any, InboxRow], Awaitable[object]] | None,
         *,
+        on_outcome: Callable[[Any, OutcomeRow], Awaitable[object]] | None = None,
         schema: str = DEFAULT_SCHEMA,
         batch: int = 10,
         attempts_max: int = 8,
@@ -175,7 +184,7 @@ class AsyncWorker:
             connector = AsyncConnector(database)
         else:
             raise WrongConnection(database, "pass a URL, an AsyncEngine, or a function that opens a connection")
-        self._claim_loop = Loop(connector, handler, schema, batch, attempts_max, fair, timeout)
+        self._claim_loop = Loop(connector, handler, on_outcome, schema, batch, attempts_max, fair, timeout)
 
     def stop(self) -> None:
         """Make `run` return after the current transaction. Safe in any thread, and in a signal handler."""

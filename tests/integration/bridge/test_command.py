@@ -37,9 +37,9 @@ def test_a_schema_is_migrated_once_and_serves_only_its_host_and_release(backend,
         monkeypatch.setattr(schema, "migration", lambda stored: step)
         list(schema.migrate(connection, database, credential))
     assert backend.sql("SELECT recipient, later FROM roamcast.outbox") == [("ada", 7)]
-    backend.sql("UPDATE roamcast.bridge SET version = 2")
+    backend.sql("UPDATE roamcast.bridge SET version = 3")
     code, output = backend.command()
-    assert code == 3 and "has version 2" in output and "upgrade" in output
+    assert code == 3 and "has version 3" in output and "upgrade" in output
 
 
 def test_unsuitable_databases_are_refused_and_commits_are_made_synchronous(backend, postgres):

@@ -38,7 +38,7 @@ def revision(url):
 
 def migrate(url):
     with Database(url).connect("test") as connection:
-        assert list(schema.migrate(connection, Database(url), HOST)) == [], "the migration had to wait"
+        assert next(schema.migrate(connection, Database(url), HOST), None) is None, "the migration had to wait"
 
 
 def definitions(url):
@@ -81,7 +81,7 @@ def test_an_older_schema_is_refused_until_its_owner_migrates_it(database, postgr
         tables.add("a1 a2")
         for is_fair in (False, True):
             tables.start_worker(lambda db, row: send(db, row.text, to="ada"), fair=is_fair)
-        until(lambda: caplog.text.count(f"older than revision 4; {REMEDY}") == 2, "both workers name the step")
+        until(lambda: caplog.text.count(f"older than revision 5; {REMEDY}") == 2, "both workers name the step")
         assert tables.sent() == ""
         migrate(database)
         tables.wait_finished()
@@ -89,16 +89,20 @@ def test_an_older_schema_is_refused_until_its_owner_migrates_it(database, postgr
     migrate(guest)
 
 
-def test_a_migration_from_revision_2_waits_for_no_transaction(database):
+def test_a_migration_gives_way_to_a_transaction(database):
     load(database, "0.4.0")
     with ExitStack() as cleanup:
         tables = Tables(database, cleanup, create=lambda db: None)
         tables.add("a1")
         holder = tables.connect()
         holder.execute("SELECT roamcast.send('ada', 'a1') FROM roamcast.claim()")
-        migrate(database)
-        holder.commit()
-        assert (revision(database), tables.sent()) == (4, "a1")
+        with Database(database).connect("test") as connection:
+            attempts = schema.migrate(connection, Database(database), HOST)
+            assert next(attempts) > 0
+            tables.db.execute("SELECT roamcast.send('ada', 'meanwhile')")
+            holder.commit()
+            assert list(attempts) == []
+        assert (revision(database), tables.sent()) == (5, "a1 meanwhile")
 
 
 def test_a_migration_keeps_what_an_operator_has_revoked(database):

@@ -17,7 +17,7 @@ from roamcast.mss_station.backend.bridge.workers import sending
 from roamcast.mss_station.backend.bridge.workers.connectors import Connector
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, driver_of
 from roamcast.mss_station.backend.bridge.workers.errors import Reconnect, WrongConnection
-from roamcast.mss_station.backend.bridge.workers.row import InboxRow
+from roamcast.mss_station.backend.bridge.workers.row import InboxRow, OutcomeRow
 from roamcast.mss_station.backend.bridge.workers.transactions import Job, Transactions
 
 RETRY_S: Final = 0.5
@@ -40,7 +40,8 @@ class Loop:
     def __init__(
         self,
         connector: Connector,
-        handler: Callable[[Any, InboxRow], object],
+        handler: Callable[[Any, InboxRow], object] | None,
+        on_outcome: Callable[[Any, OutcomeRow], object] | None,
         schema: str,
         batch: int,
         attempts_max: int,
@@ -51,17 +52,17 @@ class Loop:
             raise ValueError(f"batch must be from 1 to {BATCH_MAX}, not {batch}")
         if timeout is not None and not timeout > 0:
             raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
-        if not callable(handler):
-            raise TypeError(f"the handler must be a function of a connection and a row, not a {type(handler).__name__}")
-        if not connector.is_async and any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__))):
-            raise TypeError("this worker's handler cannot be async; use a plain function, or AsyncWorker")
+        if handler is not None or on_outcome is None:
+            _check_handler(handler, "handler", connector.is_async)
+        if on_outcome is not None:
+            _check_handler(on_outcome, "on_outcome handler", connector.is_async)
         if batch not in (1, BATCH_DEFAULT):
             _log.info("batches_off: batch=%d has no effect; for more rows per second, run more workers", batch)
         self.is_stopping = False
         qualified("", schema)  # refuse an invalid name at once
         self._timeout_s = timeout
         self._logged: str | None = None
-        self._options = connector, handler, schema, attempts_max, fair
+        self._options = connector, handler, on_outcome, schema, attempts_max, fair
 
     async def run_cancellable(self) -> None:
         """Run in a further task, so that the caller's cancellation can be told from those within a handler."""
@@ -77,8 +78,8 @@ class Loop:
 
     async def run(self, raise_if_cancelled: Callable[[], None] = lambda: None) -> None:
         """Handle rows until `is_stopping`. Calls may overlap, and each has its own connection."""
-        connector, handler, schema, attempts_max, fair = self._options
-        job = Job(copy(connector), handler, schema, attempts_max, fair, raise_if_cancelled)
+        connector, handler, on_outcome, schema, attempts_max, fair = self._options
+        job = Job(copy(connector), handler, on_outcome, schema, attempts_max, fair, raise_if_cancelled)
         while not self.is_stopping:
             try:
                 await self._connect_and_serve(job)
@@ -137,6 +138,13 @@ class Loop:
             with watchdog.phase(expects_answer=False):
                 job.connector.after_commit()
                 await driver.wait(0 if has_more else POLL_S if is_direct else POOLED_POLL_S)
+
+
+def _check_handler(handler: object, name: str, may_be_async: bool) -> None:
+    if not callable(handler):
+        raise TypeError(f"the {name} must be a function of a connection and a row, not a {type(handler).__name__}")
+    if not may_be_async and any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__))):
+        raise TypeError(f"this worker's {name} cannot be async; use a plain function, or AsyncWorker")
 
 
 async def _inspect_server(driver: Driver) -> bool:

@@ -32,8 +32,6 @@ SELECT CAST(%s AS text), CAST(%s AS bytea), CAST(%s AS text), CAST(CAST(%s AS te
     CAST(%s AS interval), name{value}
 FROM unnest(CAST(%s AS text[])) WITH ORDINALITY AS listed (name, place) ORDER BY place RETURNING recipient, id
 """
-UNMARKED: Final = {"column": "", "value": ""}
-BULK: Final = {"column": ", reason", "value": ", 'bulk'"}
 INSERT_LIVE: Final = """
 INSERT INTO roamcast.live (topic, body, in_reply_to, headers, deadline, recipient)
 SELECT CAST(%s AS text), CAST(%s AS bytea), CAST(%s AS text), CAST(CAST(%s AS text) AS jsonb),
@@ -60,6 +58,7 @@ def send(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: None = None,
     schema: str | None = None,
 ) -> int: ...
@@ -75,6 +74,7 @@ def send(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: None = None,
     schema: str | None = None,
 ) -> list[int]: ...
@@ -101,6 +101,7 @@ def send(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: float | None = None,
     schema: str | None = None,
 ) -> int | list[int] | None:
@@ -116,6 +117,7 @@ def send(
         retain: Keep the message as the topic's retained message.
         ttl: Seconds from now, after which the message is not delivered.
         bulk: Let other rows overtake these, so that a send to many hosts does not delay them.
+        confirm: Ask for each row's outcome, which a worker's `on_outcome` gets. Only a direct message has one.
         deadline: Seconds from now. Makes this a live message, which reaches only attached hosts, and at most once.
         schema: The bridge's `--schema`. By default that of the worker that owns `db`, or else `roamcast`.
 
@@ -126,9 +128,9 @@ def send(
     Raises:
         TypeError: `db` is of another kind. An asynchronous one needs `send_async`.
         ValueError: An element of `to` is `"*"` or not a string, or a live message has an invalid `deadline`, a
-            `ttl`, `retain`, `bulk` or a body above 64 KiB. Nothing is inserted.
+            `ttl`, `retain`, `bulk`, `confirm` or a body above 64 KiB. Nothing is inserted.
     """
-    insertion = _insertion(body, to, topic, in_reply_to, headers, retain, ttl, bulk, deadline)
+    insertion = _insertion(body, to, topic, in_reply_to, headers, retain, ttl, bulk, confirm, deadline)
     if isinstance(db, psycopg.Connection) or is_a(db, "psycopg2.extensions", "connection"):
         return run_blocking(_through_driver(db, insertion, schema))
     if _is_async(db):
@@ -163,6 +165,7 @@ def send_async(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: None = None,
     schema: str | None = None,
 ) -> Coroutine[Any, Any, int]: ...
@@ -178,6 +181,7 @@ def send_async(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: None = None,
     schema: str | None = None,
 ) -> Coroutine[Any, Any, list[int]]: ...
@@ -204,6 +208,7 @@ def send_async(
     retain: bool = False,
     ttl: float | None = None,
     bulk: bool = False,
+    confirm: bool = False,
     deadline: float | None = None,
     schema: str | None = None,
 ) -> Coroutine[Any, Any, int | list[int] | None]:
@@ -218,7 +223,9 @@ def send_async(
             "pass an asynchronous connection of psycopg, asyncpg or SQLAlchemy, or an AsyncSession; "
             "with a synchronous one, call `send`",
         )
-    sending = _send_async(db, _insertion(body, to, topic, in_reply_to, headers, retain, ttl, bulk, deadline), schema)
+    sending = _send_async(
+        db, _insertion(body, to, topic, in_reply_to, headers, retain, ttl, bulk, confirm, deadline), schema
+    )
     if (started := _started.get()) is not None:
         started.append(sending)
     return sending
@@ -271,6 +278,7 @@ def _insertion(
     retain: bool,
     ttl: float | None,
     bulk: bool,
+    confirm: bool,
     deadline: float | None,
 ) -> _Insertion:
     data = body.encode() if isinstance(body, str) else body
@@ -283,11 +291,17 @@ def _insertion(
     if deadline is not None:
         if ttl is not None or retain or bulk:
             raise ValueError("a live message is not stored, so pass either deadline, or ttl, retain and bulk")
+        if confirm:
+            raise ValueError(
+                "a live message is not acknowledged, so it has no outcome to confirm; use ttl, not deadline"
+            )
         if len(data) > LIVE_BYTES_MAX:
             raise ValueError(f"the body has {len(data)} bytes, and a live message at most {LIVE_BYTES_MAX}; use ttl")
         return _Insertion(INSERT_LIVE, [*shared, timedelta(microseconds=max(1, deadline_of(deadline))), names])
     durable = [*shared, retain, None if ttl is None else timedelta(seconds=ttl)]
-    mark = BULK if bulk else UNMARKED
+    # A role may lack the right on these columns, so the statement names them only if it sets them.
+    extra = ({"reason": "'bulk'"} if bulk else {}) | ({"confirm": "true"} if confirm else {})
+    mark = {"column": "".join(f", {name}" for name in extra), "value": "".join(f", {each}" for each in extra.values())}
     if recipients is None:
         return _Insertion(INSERT.format_map(mark), [*durable, to])
     return _Insertion(INSERT_EACH.format_map(mark), [*durable, names], recipients)

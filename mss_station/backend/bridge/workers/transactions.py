@@ -4,6 +4,8 @@ Fair workers share one queue of senders (functions.sql). A sender joins at the b
 of its rows is claimed and more are waiting, and when the delay after a failure ends. A turn is one row, however long
 its handler takes. A row whose worker dies stays at the front until an attempt is counted. The queue uses the database's
 clock; if that is set back, senders that are between two turns wait that much longer.
+
+A worker with both handlers takes inbox rows and outcomes in turn, so that a flood of either does not delay the other.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from roamcast.mss_station.backend.bridge.workers.crashes import Crashes
 from roamcast.mss_station.backend.bridge.workers.drivers import Driver, Rows
 from roamcast.mss_station.backend.bridge.workers.errors import ERROR_SWALLOWED, TRANSACTION_ENDED, Reconnect, sqlstate
 from roamcast.mss_station.backend.bridge.workers.guard import guarding
-from roamcast.mss_station.backend.bridge.workers.row import InboxRow
+from roamcast.mss_station.backend.bridge.workers.row import OUTCOME_COLUMNS, InboxRow, OutcomeRow, outcome_of
 from roamcast.mss_station.backend.bridge.workers.sending import requiring_await
 
 CRASHES_MAX: Final = 2
@@ -45,6 +47,10 @@ UNCLAIM: Final = """
 WITH waiting AS (UPDATE roamcast.inbox SET state = 'waiting', done_at = NULL WHERE id = %s RETURNING id, sender)
 SELECT roamcast.move_head(sender, id, NULL) FROM waiting
 """
+CLAIM_OUTCOME: Final = f"""
+SELECT was_abandoned, {OUTCOME_COLUMNS}
+FROM (SELECT (entry).*, attempts, was_abandoned FROM roamcast.claim_outcomes_traced(1)) AS claimed
+"""
 _PROCESS: Final = secrets.randbits(62)
 
 _log = logging.getLogger("roamcast.bridge.worker")
@@ -55,7 +61,8 @@ class Job:
     """The state that a worker keeps from one connection to the next."""
 
     connector: Connector
-    handler: Callable[[Any, InboxRow], object]
+    handler: Callable[[Any, InboxRow], object] | None
+    on_outcome: Callable[[Any, OutcomeRow], object] | None
     schema: str
     attempts_max: int
     is_fair: bool
@@ -71,9 +78,30 @@ class Transactions:
     def __init__(self, job: Job, driver: Driver, watchdog: Watchdog) -> None:
         self._crashes = Crashes(job.schema, job.is_fair)
         self._job, self._driver, self._watchdog = job, driver, watchdog
+        queues = (self._work_on_inbox, job.handler), (self._work_on_outcomes, job.on_outcome)
+        self._turns = [work for work, handler in queues if handler is not None]
 
     async def work(self) -> bool:
         """Deal with one row in the open transaction, and return whether there was one."""
+        for work in tuple(self._turns):
+            self._turns.append(self._turns.pop(0))
+            if await work():
+                return True
+        return False
+
+    async def _work_on_outcomes(self) -> bool:
+        """Handle an outcome, or else count its last crash. Nothing waits behind it, so each crash is an attempt."""
+        if not (found := await self._fetch(CLAIM_OUTCOME)):
+            return False
+        [(was_abandoned, *values)] = found
+        row = outcome_of(values)
+        if was_abandoned:
+            await self._fail(row, RuntimeError(WORKER_DIED), spare_attempts=CRASHES_MAX)
+        else:
+            await self._handle(row, has_crashed=row.attempts > 0)
+        return True
+
+    async def _work_on_inbox(self) -> bool:
         if (claimed := await self._crashes.claim(self._driver)) is None:
             return False
         if claimed.is_newly_marked:  # the mark must commit before the handler runs again
@@ -102,7 +130,7 @@ class Transactions:
         await self._crashes.clear_crash_mark(self._driver, row)
         await self._handle(row, has_crashed=True)
 
-    async def _handle(self, row: InboxRow, has_crashed: bool) -> None:
+    async def _handle(self, row: InboxRow | OutcomeRow, has_crashed: bool) -> None:
         """Run the handler after a savepoint. If it raises, undo its writes and fail the row."""
         await self._driver.run(f"{FORBID_COMMIT}; {SAVEPOINT}")
         self._job.is_handling = True
@@ -120,10 +148,13 @@ class Transactions:
             if not isinstance(error, psycopg.Rollback):  # psycopg's way to discard writes without failing
                 await self._fail(row, error)
 
-    async def _call_handler(self, row: InboxRow, has_crashed: bool) -> None:
+    async def _call_handler(self, row: InboxRow | OutcomeRow, has_crashed: bool) -> None:
+        handler: Callable[[Any, Any], object] | None
+        handler = self._job.handler if isinstance(row, InboxRow) else self._job.on_outcome
+        assert handler is not None
         async with self._job.connector.scope() as db:
             with requiring_await():
-                result = self._job.handler(db, row)
+                result = handler(db, row)
                 if self._job.connector.is_async:
                     if not inspect.isawaitable(result):  # its statements have not been awaited either
                         raise TypeError("the handler of an AsyncWorker must be async; use Worker for a plain function")
@@ -145,12 +176,16 @@ class Transactions:
                 raise RuntimeError(ERROR_SWALLOWED) from None
             raise
 
-    async def _fail(self, row: InboxRow, error: BaseException) -> bool:
+    async def _fail(self, row: InboxRow | OutcomeRow, error: BaseException, spare_attempts: int = 0) -> bool:
         """Count an attempt, and return whether the row is set aside."""
         text = f"{type(error).__name__}: {self._job.connector.explain(error)}"
-        [(state,)] = await self._fetch("SELECT roamcast.fail(%s, %s, %s::int)", row.id, text, self._job.attempts_max)
-        outcome = "set aside" if state == "failed" else "delayed"
-        _log.error("handler_failed: row %d is %s", row.id, outcome, exc_info=error)
+        function, subject = (
+            ("fail", "row") if isinstance(row, InboxRow) else ("fail_outcome", "the outcome of outbox row")
+        )
+        attempts_max = self._job.attempts_max + spare_attempts
+        [(state,)] = await self._fetch(f"SELECT roamcast.{function}(%s, %s, %s::int)", row.id, text, attempts_max)
+        result = "set aside" if state == "failed" else "delayed"
+        _log.error("handler_failed: %s %d is %s", subject, row.id, result, exc_info=error)
         return bool(state == "failed")
 
     async def _fetch(self, query: str, *values: object) -> Rows:
