@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from roamcast.mss_station.admin.entries import Change, ConfigEntry, Write
     from roamcast.mss_station.admin.groups import Group
     from roamcast.mss_station.admin.host_list import read_host_list
+    from roamcast.mss_station.admin.host_status import HostStatus, WaitingMessage
     from roamcast.mss_station.admin.hosts import Enrolment, ErasedHosts, Host, Refreshed, Removal, Waiting
     from roamcast.mss_station.admin.settings import Setting
     from roamcast.mss_station.admin.topics import Topic, TopicActivity
@@ -50,6 +51,7 @@ else:
         "admin.entries": ("Change", "ConfigEntry", "Write"),
         "admin.groups": ("Group",),
         "admin.host_list": ("read_host_list",),
+        "admin.host_status": ("HostStatus", "WaitingMessage"),
         "admin.hosts": ("Enrolment", "ErasedHosts", "Host", "Refreshed", "Removal", "Waiting"),
         "admin.settings": ("Setting",),
         "admin.topics": ("Topic", "TopicActivity"),
@@ -87,6 +89,7 @@ __all__ = [
     "Health",
     "Host",
     "HostRevoked",
+    "HostStatus",
     "InvalidHosts",
     "KeyFileError",
     "MailLoss",
@@ -113,6 +116,7 @@ __all__ = [
     "TopicActivity",
     "UnknownHosts",
     "UsageError",
+    "WaitingMessage",
     "Write",
     "read_host_list",
 ]

@@ -1,6 +1,6 @@
 """The oldest messages that wait for hosts, found by a survey at the end of a collection.
 
-The survey has two parts. Neither counts presence, subscription changes or expired messages.
+The survey has two parts. Neither counts presence, arrival reports, subscription changes or expired messages.
 
 - For the whole group, it searches the backlog's queues, the oldest head first, until no queue can hold an older
   message. Its cost thus depends on the queues, not on the sleeping hosts. It omits the young messages in memory.
@@ -25,6 +25,7 @@ from roamcast.middleware.model.host_state import HostProgress
 from roamcast.middleware.model.rows import (
     PRESENCE,
     SUBSCRIPTION_KINDS,
+    Kind,
     Row,
     SpoolItem,
     Vector,
@@ -56,16 +57,15 @@ READ_COST: Final = 10
 """The cost of reading an entry, in the units of `custody.retention`."""
 PUBLISH_COST: Final = 4_000
 HOSTS_PER_STEP: Final = 1_000
+_NO_MESSAGES: Final = SUBSCRIPTION_KINDS | {Kind.REPORT}
 
 
-def unacknowledged(station: StationState, record: Record, after: int | None = None) -> Iterator[PendingEntry]:
-    """Yield the entries beyond position `after` that the record's host has not acknowledged, without presence."""
-    spool, cursor = record.spool, record.stream.acked_cursor
-    if after is not None:
-        cursor = max(cursor, after)
-    yield from ((each.position, each.item) for each in spool if each.position > cursor)
+def _unacknowledged(station: StationState, record: Record) -> Iterator[PendingEntry]:
+    """Yield the entries that the record's host has not acknowledged, without presence and arrival reports."""
+    cursor = record.stream.acked_cursor
+    yield from ((each.position, each.item) for each in record.spool if each.position > cursor)
     record = from_acknowledged(station, record)
-    yield from pending_entries(station, record, max(record.stream.acked_cursor, after or 0), with_presence=False)
+    yield from pending_entries(station, record, record.stream.acked_cursor, with_presence=False)
 
 
 def is_waiting(holder: Row | SpoolItem, wall: int) -> bool:
@@ -81,6 +81,8 @@ class WaitingSurvey:
         self._station = station
         self._downlink = downlink
         self._progress = progress
+        self.has_surveyed = False
+        """False until the first survey has searched the backlog."""
         self._due = 0
         self._first_logged = 0
         self._interrupted_at: int | None = 0
@@ -114,6 +116,7 @@ class WaitingSurvey:
         if station.now >= self._due or is_emptied:
             self._due, self._first_logged = station.now + SURVEY_INTERVAL, station.table.first_logged
             self._oldest = yield from self._search_queues()
+            self.has_surveyed = True
             yield from self._visit_sessions()
             yield from self._report_interrupted()
 
@@ -169,7 +172,7 @@ class WaitingSurvey:
 
     def _waits(self, row: Row, floor: Vector) -> bool:
         station = self._station
-        is_due = row.kind not in SUBSCRIPTION_KINDS and not has_expired(row.expires, station.wall)
+        is_due = row.kind not in _NO_MESSAGES and not has_expired(row.expires, station.wall)
         return is_due and not station.duplicates.covers(floor, row) and row.id not in station.lost_bodies
 
     def _lowest_floor(self, audience: int) -> Generator[int, None, Vector | None]:
@@ -258,7 +261,7 @@ class WaitingSurvey:
     def _first_overdue(self, session: HostSession) -> tuple[int, Row | None] | None:
         """Return the UTC time since which a message has waited in the session, and its entry; None unless overdue."""
         station, record = self._station, session.record
-        entries = islice(unacknowledged(station, record), EXPIRED_SKIPPED)
+        entries = islice(_unacknowledged(station, record), EXPIRED_SKIPPED)
         first = next((holder for _, holder in entries if is_waiting(holder, station.wall)), None)
         if first is None or not station.is_current(session.host_id):
             return None

@@ -72,6 +72,7 @@ from roamcast.middleware.station.absence_watch import AbsenceWatch
 from roamcast.middleware.station.control_entries import ControlEntries
 from roamcast.middleware.station.delivery import Delivery
 from roamcast.middleware.station.forgetting import Forgetting, LogBarrier
+from roamcast.middleware.station.host_report import HostReport
 from roamcast.middleware.station.status import CoreStatus
 from roamcast.middleware.station.topology import Topology
 
@@ -1021,6 +1022,10 @@ class StationCore:
     def watch_absences(self) -> AbsenceWatch:
         """Return the source of the hosts that may need a wake-up. Use it within a tick."""
         return self._watch
+
+    def inspect_host(self, number: int, wall: int) -> HostReport:
+        """Return the queries about one host at the UTC time `wall`."""
+        return HostReport(self.station, self.downlink, number, wall)
 
     def inspect(self) -> CoreStatus:
         """Return the queries for single parts of the status."""

@@ -16,6 +16,7 @@ from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_crede
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.admin.host_list import read_host_list
+from roamcast.mss_station.admin.host_status import HostStatus, read_host_status
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -23,7 +24,7 @@ from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.config.stored import absence_checked, host_keys, read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, SchemaError, UnknownHosts, UsageError
-from roamcast.mss_station.requests.answers import check_answer
+from roamcast.mss_station.requests.answers import PAGE_DEFAULT, check_answer
 from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
 
@@ -167,6 +168,26 @@ class Hosts:
         """
         found = check_answer(ask(self._path, {"command": "hosts waiting"}))["hosts"]
         return tuple(sorted((Waiting(**host) for host in found), key=lambda host: host.name))
+
+    def status(self, name: str, *, after: str | None = None, limit: int = PAGE_DEFAULT) -> HostStatus:
+        """Return where and when a host was last heard, and a page of the messages that wait for it.
+
+        Any running station can tell, also while the host's last one is down.
+
+        Args:
+            name: The host's name.
+            after: The `next` of the previous page.
+            limit: The most messages to list, from 1 to 1,000.
+
+        Raises:
+            NotFound: The host is not enrolled.
+            HostRevoked: It was revoked or erased.
+            UsageError: `after` or `limit` is invalid.
+            ControlError: The station is stopped or does not answer.
+            NotNow: The station's store is closed. Ask another.
+        """
+        request = {"command": "hosts status", "host": name, "after": after, "limit": limit}
+        return read_host_status(look_up(self._path, lambda: check_answer(ask(self._path, request)))["host"])
 
     def enrol(
         self,

@@ -35,9 +35,9 @@ def add_parsers(commands: Commands) -> None:
         type=Path,
         required=True,
         metavar="FILE",
-        help="Bearer tokens, one per line: `TOKEN [admin]`, `TOKEN hold` or `TOKEN enrol groups=GROUP,... "
-        "[prefix=TEXT] [may=revoke,erase]`, and optionally `label=LABEL` for the log. Changes take effect within a "
-        "second.",
+        help="Bearer tokens, one per line: `TOKEN [admin]`, `TOKEN hold`, `TOKEN read [groups=GROUP,...] "
+        "[prefix=TEXT]` or `TOKEN enrol groups=GROUP,... [prefix=TEXT] [may=revoke,erase]`, and optionally "
+        "`label=LABEL` for the log. Changes take effect within a second.",
     )
     parser.add_argument(
         "--certificate", type=Path, metavar="FILE", help="Serve TLS with this certificate chain, in PEM format."

@@ -13,16 +13,24 @@ from roamcast.middleware.errors import Error
 from roamcast.mss_station.cli.arguments import Commands, add_command, check_station_directory
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.cli.overview import SUMMARIES
-from roamcast.mss_station.cli.status_hosts import format_host
+from roamcast.mss_station.cli.status_host import format_host
 from roamcast.mss_station.cli.status_text import format_status
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import ANSWER_TIMEOUT_S, Health, ProblemKind, Reason, ask_health
-from roamcast.mss_station.requests.answers import ask_status
-from roamcast.mss_station.system.markers import DEVELOPMENT_MARKER, STATION_FILE, damage_advice, how_to_start, is_locked
+from roamcast.mss_station.requests.answers import PAGE_DEFAULT, PAGE_MAX, ask_status
+from roamcast.mss_station.system.markers import (
+    DEVELOPMENT_MARKER,
+    STATION_FILE,
+    damage_advice,
+    how_to_start,
+    is_locked,
+    quoted,
+)
 from roamcast.transport.plain_text import printable
 from roamcast.transport.values import seconds_argument
 
 STOPPED_JSON: Final = Result(json.dumps({"running": False}), ExitCode.FAILED)
+MESSAGES_SHOWN: Final = 20
 TIMEOUT_S_MAX: Final = 86_400
 POLL_S: Final = 0.1
 LAST_ANSWER_S: Final = 2.0
@@ -40,16 +48,29 @@ def add_parsers(commands: Commands) -> None:
         "status",
         show_status,
         SUMMARIES["status"],
-        "The output covers the store, links to peers, hosts, configuration and counters. It contains no keys and no "
+        "The output covers the store, links to peers, hosts, configuration and counters. It contains no secrets and no "
         "message bodies. In a large fleet the text lists only the hosts with problems, and --json lists all. The exit "
         "code is 3 if the station is stopped.",
         example="/var/lib/s1 --host ada",
         directory="Directory of the station.",
     )
     add = status.add_mutually_exclusive_group().add_argument
-    add("--host", metavar="NAME", type=str.strip, help="Show only this host.")
+    add(
+        "--host",
+        metavar="NAME",
+        type=str.strip,
+        help="Show where and when this host was last heard, and which messages wait for it. Any station can tell.",
+    )
     add("--all-hosts", action="store_true", help="List every host of this station. This is the default with --json.")
     add("--summary", action="store_true", help="List only hosts with problems. This is the default without --json.")
+    status.add_argument(
+        "--limit",
+        type=int,
+        metavar="N",
+        help=f"With --host, list up to this many messages (default {MESSAGES_SHOWN}, or {PAGE_DEFAULT} with --json; "
+        f"at most {PAGE_MAX}).",
+    )
+    status.add_argument("--after", metavar="PLACE", help="With --host, continue at the place that the last page gave.")
 
     health = add_command(
         commands,
@@ -83,13 +104,18 @@ def add_parsers(commands: Commands) -> None:
 
 def show_status(options: argparse.Namespace) -> str | Result:
     """Return the status of the station, or a notice with exit code 3 if it is stopped."""
+    if options.host is None and (options.limit is not None or options.after is not None):
+        raise UsageError("--limit and --after page the messages of one host, so they need --host NAME")
+    if options.limit is not None and not 1 <= options.limit <= PAGE_MAX:
+        raise UsageError(f"--limit must be from 1 to {PAGE_MAX}; use --after to get further pages")
     if not options.dir.is_dir():
         raise UsageError(f"{options.dir} is not a station directory: it is not a directory")
     if options.json and not (options.dir / STATION_FILE).exists():  # scripts poll a directory that `join` is creating
         return STOPPED_JSON
     summary = options.summary or not (options.json or options.all_hosts)
     check_station_directory(options.dir)
-    status = ask_status(options.dir, summary=summary, host=options.host)
+    limit = options.limit or (PAGE_DEFAULT if options.json else MESSAGES_SHOWN)
+    status = ask_status(options.dir, summary=summary, host=options.host, after=options.after, limit=limit)
     if options.json and status is None and (advice := damage_advice(options.dir)) is not None:
         return Result(json.dumps({"running": False, "damage": advice}), ExitCode.FAILED)
     if options.json:
@@ -98,7 +124,10 @@ def show_status(options: argparse.Namespace) -> str | Result:
         text = f"no station runs on {options.dir}: stopped; {how_to_start(options.dir)}"
         return Result(text, ExitCode.FAILED)
     try:
-        return format_host(status) if "host" in status else format_status(status, all_hosts=options.all_hosts)
+        if "host" not in status:
+            return format_status(status, all_hosts=options.all_hosts)
+        command = f"mss-station status {quoted(options.dir)} --host {options.host}"
+        return format_host(status, command if options.limit is None else f"{command} --limit {limit}")
     except KeyError:
         from roamcast.transport.version import package_version  # its import is slow
 

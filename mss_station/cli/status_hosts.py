@@ -37,7 +37,7 @@ def host_lines(status: Json) -> Iterator[str]:
         yield f"hosts that wait for a session: {_some(attaching, totals['attaching'])}"
     if (holds := status["holds"])["count"]:
         yield f"senders held back for a backend: {_some(holds['hosts'], holds['count'])}"
-    if limited := [_limit_text(sender) for sender in status["limited_senders"]]:
+    if limited := [limit_text(sender) for sender in status["limited_senders"]]:
         yield f"senders limited in the last minute: {_some(limited, len(limited))}"
     for full in status["full_queues"]:
         yield from _full_queue_lines(full)
@@ -53,7 +53,8 @@ def _full_queue_lines(full: Json) -> Iterator[str]:
         yield f"  it waits for {names}; let the messages be read, or discard them with: {full['command']}"
 
 
-def _limit_text(sender: Json) -> str:
+def limit_text(sender: Json) -> str:
+    """Say how a sender is limited."""
     return f"{sender['host']} {sender['action']} by {sender['setting']}"
 
 
@@ -66,31 +67,17 @@ def hosts_section(status: Json, *, all_hosts: bool) -> str:
     """Return the table of hosts. In a summary, a last line says which hosts it leaves out."""
     records, totals = status["records"], status["host_totals"]
     if all_hosts:
-        return _table(sorted(records, key=lambda record: record["host"]))
+        return records_table(sorted(records, key=lambda record: record["host"]))
     if len(records) >= totals["attached"] + totals["absent"]:
-        return _table(records, ROWS_SHOWN)
+        return records_table(records, ROWS_SHOWN)
     shown = "no host has a problem"
     if records:
         shown = f"{len(records)} of {totals['with_problems']} hosts with problems, the largest backlog first"
-    return "\n".join(filter(None, [_table(records), f"{shown}; see --host NAME and --all-hosts"]))
+    return "\n".join(filter(None, [records_table(records), f"{shown}; see --host NAME and --all-hosts"]))
 
 
-def format_host(status: Json) -> str:
-    """Return the text of `status --host`."""
-    names, host = station_names(status), status["host"]
-    state = f"not attached here; its last known station is {names.get(host['home'], host['home'])}"
-    lines = [f"host {host['name']}: {'attached here' if status['attached'] else state}"]
-    if status["expired_hosts"]:
-        lines.append("expired: its messages are discarded until it returns")
-    if host["name"] in status["holds"]["hosts"]:
-        lines.append("held back: its messages wait until a backend has handled the earlier ones")
-    lines += [_limit_text(sender) for sender in status["limited_senders"] if sender["host"] == host["name"]]
-    for attempt in status["pending"]:
-        lines.append(f"waits for a session; it comes from {names.get(attempt['former'], attempt['former'])}")
-    return "\n\n".join(filter(None, ["\n".join(lines), _table(status["records"])]))
-
-
-def _table(records: list[Json], limit: int | None = None) -> str:
+def records_table(records: list[Json], limit: int | None = None) -> str:
+    """Return the table of custody records, with at most `limit` rows."""
     rows = [
         [
             record["host"],

@@ -19,6 +19,10 @@ from roamcast.mss_station.errors import (
 from roamcast.mss_station.system.control import Json, NotRunning, ask
 from roamcast.transport.errors import KeyFileError
 
+PAGE_DEFAULT: Final = 100
+PAGE_MAX: Final = 1_000
+"""The usual and the largest number of waiting messages in the status of a host."""
+
 _REFUSALS: Final[dict[str, type[Error]]] = {
     "not_found": NotFound,
     "revoked": HostRevoked,
@@ -45,10 +49,13 @@ def check_answer(answer: Json) -> Json:
     return answer
 
 
-def ask_status(path: Path, *, summary: bool, host: str | None) -> Json | None:
+def ask_status(
+    path: Path, *, summary: bool, host: str | None, after: str | None = None, limit: int | None = None
+) -> Json | None:
     """Return the sections of the status of the station in `path`, or None if it is stopped. See `Admin.status`."""
+    request = {"command": "status", "summary": summary, "host": host, "after": after, "limit": limit}
     try:
-        status: Json = check_answer(ask(path, {"command": "status", "summary": summary, "host": host}))["status"]
+        status: Json = check_answer(ask(path, request))["status"]
     except NotRunning:
         return None
     return status

@@ -1,4 +1,4 @@
-"""The answers to the control requests `status`, `health` and `topics`: plain data, without keys or message bodies."""
+"""The answers to the control requests `status`, `hosts status`, `health` and `topics`: no secrets and no bodies."""
 
 from __future__ import annotations
 
@@ -8,12 +8,11 @@ from collections.abc import Callable, Iterator, Mapping
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topics import TopicRegistry
-from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.host_scan import HostScan
 from roamcast.mss_station.monitoring.sampler import Sampler, or_none
 from roamcast.mss_station.net.listeners import Listeners
+from roamcast.mss_station.requests.host_status import HostStatusRequests
 from roamcast.mss_station.runtime.engine import Engine
-from roamcast.mss_station.runtime.replies import check_loaded
 from roamcast.mss_station.store import Store
 from roamcast.mss_station.system.clock import utc_text
 from roamcast.mss_station.system.control import Json
@@ -60,8 +59,10 @@ class StatusReport:
         self._group = group
         self._sections = sections
         self._scans = Scans(engine.loop)
+        self._hosts = HostStatusRequests(own, registry, engine)
         self.commands: dict[str, Callable[[Client, Json], None]] = {
             "status": self._report,
+            "hosts status": self._report_host,
             "health": self._report_health,
         }
         """The control requests that this class answers."""
@@ -73,7 +74,7 @@ class StatusReport:
         if request.get("group_only"):
             client.answer({"ok": True, "status": self.collect_group()})
         elif request.get("host") is not None:
-            client.answer({"ok": True, "status": {**self._collect_host(str(request["host"])), **self._collect()}})
+            self._hosts.start(client, request, self._host_answer)
         else:
             scan = HostScan(self._engine.core.inspect().host_numbers(), is_summary=bool(request.get("summary")))
             self._scans.add(client, self._scan(client, scan))
@@ -84,13 +85,12 @@ class StatusReport:
         status = scan.encode(self._collect(), self._registry.host_count())
         client.answer_encoded(f'{{"ok": true, "status": {status}}}')
 
-    def _collect_host(self, name: str) -> Json:
-        check_loaded(self._engine)
-        if (host := self._registry.named(name)) is None:
-            state = "was revoked" if self._registry.is_revoked(name) else "is not enrolled"
-            raise UsageError(f"host {name!r} {state}; `mss-station hosts list` shows the hosts")
+    def _host_answer(self, number: int, host: Json) -> Json:
         core = self._engine.core.inspect()
-        return {"host": {"name": name, "home": core.home_of(host.number)}, **core.hosts([host.number])}
+        return {"status": {"host": {**host, "home": core.home_of(number)}, **core.hosts([number]), **self._collect()}}
+
+    def _report_host(self, client: Client, request: Json) -> None:
+        self._hosts.start(client, request, lambda _, host: {"host": host})
 
     def collect_group(self) -> Json:
         """Return the sections about stations, whose size does not depend on the number of hosts."""

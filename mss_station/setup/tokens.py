@@ -1,6 +1,6 @@
 """The token file of the HTTP API, which `mss-station api` and `mss-station up` read.
 
-Each line is `TOKEN [admin|enrol|hold] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]`.
+Each line is `TOKEN [admin|enrol|hold|read] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]`.
 Errors name the line and never quote it.
 """
 
@@ -21,7 +21,7 @@ from roamcast.transport.values import read_token
 
 SECRET: Final = re.compile(r"(?=.{16,512}$)[A-Za-z0-9._~+/-]+=*")
 """A bearer token as RFC 6750 defines it, of a length that cannot be guessed."""
-LINE_FORM: Final = "TOKEN [admin|enrol|hold] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]"
+LINE_FORM: Final = "TOKEN [admin|enrol|hold|read] [groups=GROUP,...] [prefix=TEXT] [may=revoke,erase] [label=LABEL]"
 
 
 class Scope(StrEnum):
@@ -30,6 +30,7 @@ class Scope(StrEnum):
     ADMIN = "admin"
     ENROL = "enrol"
     HOLD = "hold"
+    READ = "read"
 
 
 class Right(StrEnum):
@@ -46,11 +47,11 @@ class ApiToken:
     secret: str = field(repr=False)
     scope: Scope
     groups: frozenset[str]
-    """The groups whose hosts an `enrol` token may enrol and rekey."""
+    """The groups whose hosts an `enrol` token may enrol and rekey, or a `read` token may see (all, if empty)."""
     label: str
     """The token's name in the log."""
     prefix: str = ""
-    """The start of every host name that an `enrol` token may use."""
+    """The start of every host name that an `enrol` or `read` token may use."""
     may: frozenset[Right] = frozenset()
     """The further rights of an `enrol` token."""
     line: int = field(default=0, compare=False)
@@ -98,7 +99,7 @@ def _token(words: list[str], label: str) -> ApiToken:
     scope = Scope.ADMIN
     if rest and "=" not in rest[0]:
         if (name := rest.pop(0).lower().replace("enroll", "enrol")) not in tuple(Scope):
-            raise ValueError(f"the scope must be hold, admin or enrol; a line is {LINE_FORM}")
+            raise ValueError(f"the scope must be read, hold, admin or enrol; a line is {LINE_FORM}")
         scope = Scope(name)
     options = {key.lower(): value for key, _, value in (word.partition("=") for word in rest)}
     if len(options) < len(rest) or options.keys() - {"groups", "prefix", "may", "label"}:
@@ -115,6 +116,10 @@ def _token(words: list[str], label: str) -> ApiToken:
         raise ValueError("prefix= must be the start of a host's name, as in prefix=phone-")
     if scope is Scope.ADMIN and options.keys() & {"groups", "prefix"}:
         raise ValueError("groups= or prefix= does not limit an admin token; write the scope enrol after the token")
+    if scope is Scope.READ and "may" in options:
+        raise ValueError("a read token changes nothing, so it takes no may=; give changes to an enrol token")
+    if scope is Scope.READ and "groups" in options and not groups:
+        raise ValueError("groups= must name a host group; without that option, a read token sees every host")
     if scope is Scope.ENROL and not groups:
         raise ValueError("an enrol token must list the groups of its hosts, as in: TOKEN enrol groups=phones")
     return ApiToken(secret, scope, groups, label, options.get("prefix", ""), _rights(scope, options))

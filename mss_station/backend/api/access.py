@@ -53,7 +53,8 @@ def needs_scope(scope: Scope) -> Callable[[ApiToken], Awaitable[None]]:
     async def require(token: Caller) -> None:
         if token.scope not in (scope, Scope.ADMIN):
             text = f"this route needs a token with the scope {scope}; {token.label} has {token.scope}"
-            raise Refusal("forbidden", text)
+            hint = ", which allows only GET /v1/hosts/NAME/status" if token.scope is Scope.READ else ""
+            raise Refusal("forbidden", text + hint)
 
     return require
 
@@ -112,8 +113,7 @@ def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
     """
     if token.scope is Scope.ADMIN:
         return
-    if not name.startswith(token.prefix):  # unlike the rest, this holds however old the station's configuration is
-        raise Refusal("forbidden", f"this token's host names must start with {token.prefix}")
+    _check_prefix(token, name)  # unlike the rest, this holds however old the station's configuration is
     exists = _exists(admin, name)  # first, because a concurrent enrolment commits the host with its groups
     if exists:  # its groups may still be arriving; the search for a missing host has waited already
         await_catch_up(admin.path)
@@ -130,6 +130,19 @@ def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
         is_within = not exists and not any(name in names for names in lists)
     if not is_within and not (token.may and exists and admin.hosts.get(name).erased):
         raise Refusal("forbidden", f"the host name {name} is outside this token's groups: {_listed(token)}")
+
+
+def check_may_read(token: ApiToken, admin: Admin, name: str) -> None:
+    """Refuse a `read` token a host outside its prefix or its groups, as `check_may_manage` does an `enrol` token."""
+    if token.groups:
+        check_may_manage(token, admin, name)
+    else:
+        _check_prefix(token, name)
+
+
+def _check_prefix(token: ApiToken, name: str) -> None:
+    if not name.startswith(token.prefix):
+        raise Refusal("forbidden", f"this token's host names must start with {token.prefix}")
 
 
 def check_rights_decided(token: ApiToken, admin: Admin, name: str) -> None:

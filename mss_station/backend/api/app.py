@@ -21,6 +21,7 @@ from roamcast.transport.version import package_version
 
 _ROUTERS = {
     Scope.ENROL: [hosts.enrolment],
+    Scope.READ: [hosts.reading],
     Scope.ADMIN: [hosts.router, configuration.groups, configuration.topics, configuration.settings, stations.router],
     Scope.HOLD: [holds.router],
 }

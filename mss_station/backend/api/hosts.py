@@ -1,18 +1,20 @@
-"""The routes for hosts. Those of `enrolment` are the only ones that an `enrol` token may use."""
+"""The routes for hosts. An `enrol` token may use only those of `enrolment`, and a `read` token that of `reading`."""
 
 from __future__ import annotations
 
 from typing import Annotated
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import APIRouter, Depends, Query, Request
 from pydantic import BaseModel, Field
 
+from roamcast.mss_station.admin.host_status import HostStatus
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
 from roamcast.mss_station.backend.api.access import (
     Caller,
     Station,
     check_groups,
     check_may_manage,
+    check_may_read,
     check_own_key,
     check_rights_decided,
     needs,
@@ -31,9 +33,11 @@ from roamcast.mss_station.backend.api.models import (
 from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
+from roamcast.mss_station.requests.answers import PAGE_DEFAULT, PAGE_MAX
 from roamcast.mss_station.setup.tokens import Right
 
 enrolment = APIRouter(tags=["hosts"])
+reading = APIRouter(tags=["hosts"])
 router = APIRouter(tags=["hosts"])
 
 
@@ -127,6 +131,19 @@ def erase_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
     """Revoke a host, and delete its memberships, presence and messages. An enrol token needs may=erase."""
     get_host(name, token, admin)
     return changed(admin.hosts.erase(name))
+
+
+@reading.get("/hosts/{name}/status")
+def get_host_status(
+    name: NameInPath,
+    token: Caller,
+    admin: Station,
+    after: Annotated[str, Query(max_length=16_384, description="The `next` of the previous page.")] = "",
+    limit: Annotated[int, Query(ge=1, le=PAGE_MAX, description="The most messages to return.")] = PAGE_DEFAULT,
+) -> HostStatus:
+    """Tell where and when a host was last heard, and list its waiting messages without their bodies."""
+    check_may_read(token, admin, name)
+    return admin.hosts.status(name, after=after, limit=limit)
 
 
 @router.get("/hosts")

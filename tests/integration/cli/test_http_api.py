@@ -33,6 +33,7 @@ ENROL_ROUTES = {
     ("GET", "/v1/hosts/{name}/credential"),
     ("POST", "/v1/hosts/{name}/rekey"),
 }
+READ = "read-token-0123456789"
 NUMBERS = itertools.count()
 
 
@@ -113,12 +114,15 @@ def test_a_login_service_enrols_a_phone_and_replaces_it(group, apis, tmp_path):
 
 
 def test_every_route_admits_only_its_scopes(group, api):
+    write_tokens(api.token_file, f"{TOKENS}{READ} read\n")
+    until(lambda: api.ask("GET", "/v1/hosts", token=READ).status_code != 401, "the API reads the new token")
     host = new_host("riders")
     requests = {  # in an order in which an admin's all succeed
         "POST /v1/hosts": host,
         "GET /v1/hosts": None,
         "GET /v1/hosts/{name}": None,
         "GET /v1/hosts/{name}/credential": None,
+        "GET /v1/hosts/{name}/status": None,
         "POST /v1/hosts/{name}/rekey": {},
         "POST /v1/hosts/{name}/revoke": None,
         "POST /v1/hosts/{name}/erase": None,
@@ -154,6 +158,8 @@ def test_every_route_admits_only_its_scopes(group, api):
         for token in (None, "x" * 20, ADMIN[:-1], ADMIN + "0", ADMIN.upper()):
             assert refusal(api.ask(method, path, body, token)) == (401, "unauthorized"), route
         assert api.ask(method, path, body, HOLD).status_code == (200 if path == "/v1/holds" else 403), route
+        is_reading = template == "/v1/hosts/{name}/status"
+        assert api.ask(method, path, body, READ).status_code == (200 if is_reading else 403), route
         if (method, template) in ENROL_ROUTES:
             api.ok(method, path, {"public_key": generate_keys().public} if body == {} else body, LOGIN)
         else:
@@ -163,7 +169,7 @@ def test_every_route_admits_only_its_scopes(group, api):
 
 
 def test_the_reference_lists_every_route_with_its_scope(api):
-    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin|hold|`may=\w+`) \|", REFERENCE.read_text())
+    rows = re.findall(r"(?m)^\| `(\w+) (/v1/\S+)` \| (enrol|admin|hold|read|`may=\w+`) \|", REFERENCE.read_text())
     assert {(method, path) for method, path, _ in rows} == routes(api)
     assert {(method, path) for method, path, scope in rows if scope == "enrol"} == ENROL_ROUTES
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.mss_station.cli import main
-from roamcast.mss_station.cli.status_hosts import _table, host_lines
+from roamcast.mss_station.cli.status_hosts import host_lines, records_table
 from roamcast.mss_station.cli.status_text import _collection_holder
 
 
@@ -24,7 +24,7 @@ def test_the_host_table_has_no_negative_position_and_no_empty_attached_cell(posi
         "away_since": 0,
         "token": False,
     }
-    row = " ".join(_table([record]).splitlines()[-1].split())
+    row = " ".join(records_table([record]).splitlines()[-1].split())
     assert row.startswith(f"ann open no {shown} 40")
 
 

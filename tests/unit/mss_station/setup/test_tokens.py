@@ -36,6 +36,8 @@ def test_saved_forms(read, encoding, end):
         (f"{A} {B}", "a line must be"),
         (f"{A} root", "admin or enrol"),
         (f"{A} hold groups=x", "no option but label"),
+        (f"{A} read prefix=app- may=revoke", "takes no may="),
+        (f"{A} read groups=", "must name a host group"),
         (f"{A} enrol", "must list the groups"),
         (f"{A} enrol groups=", "must list the groups"),
         (f"{A} enrol riders", "a line must be"),
