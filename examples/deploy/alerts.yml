@@ -58,6 +58,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run mss-station health."
 
+      # The time for which a host was absent does not count, so a phone that wakes up to its backlog is no cause.
+      - alert: RoamcastMessagesUnacknowledged
+        expr: roamcast_oldest_unacknowledged_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A host at {{ $labels.instance }} is attached, but has left a message unacknowledged for 10 minutes."
+
+      # Sleeping hosts do count here. Set the limit above your fleet's longest usual absence, and below away-max.
+      # Every station reports this age for the whole group.
+      - alert: RoamcastMessagesWaitingForDays
+        expr: max by (job) (roamcast_oldest_waiting_seconds) > 4 * 86400
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "A message has waited for a host for over four days. Run mss-station hosts waiting."
+
+      # The second condition keeps one phone on a bad link from deciding the quantile of a quiet night.
+      - alert: RoamcastDeliverySlow
+        expr: >-
+          histogram_quantile(0.9, rate(roamcast_delivery_latency_seconds_bucket{messages="fresh"}[10m])) > 5
+          and increase(roamcast_delivery_latency_seconds_count{messages="fresh"}[10m]) >= 50
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over a tenth of the acknowledgements at {{ $labels.instance }} come more than 5 s after the message."
+
       # Senders must wait once about a tenth of the disk is free.
       - alert: RoamcastDiskFilling
         expr: roamcast_disk_free_bytes / roamcast_disk_size_bytes < 0.2

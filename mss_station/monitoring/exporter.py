@@ -16,8 +16,11 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
+from roamcast.middleware.custody.latency import BOUNDS
+from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.monitoring.health import Health, ProblemKind, Reason
 from roamcast.mss_station.monitoring.snapshot import Snapshot
+from roamcast.mss_station.system.histogram import Histogram
 from roamcast.mss_station.system.metrics import COMMIT_BOUNDS_S
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -66,7 +69,7 @@ class _StationCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         yield from _health(self._health)
         if self._snapshot is not None:
-            for part in (_station, _peers, _storage, _counters):
+            for part in (_station, _peers, _storage, _delivery, _counters):
                 yield from part(self._snapshot)
 
 
@@ -136,9 +139,25 @@ def _storage(snapshot: Snapshot) -> Iterator[Metric]:
     yield _gauge("wal_bytes", "Size of the database's write-ahead log.", storage.wal_bytes)
     yield _gauge("disk_free_bytes", "Free space on the volume of the station's directory.", storage.disk_free_bytes)
     yield _gauge("disk_size_bytes", "Size of that volume.", storage.disk_bytes)
-    bounds = map(floatToGoString, (*COMMIT_BOUNDS_S, float("inf")))
-    buckets = list(zip(bounds, accumulate(commits.counts), strict=True))
+    buckets = _buckets(COMMIT_BOUNDS_S, commits)
     yield HistogramMetricFamily(PREFIX + "commit_duration_seconds", "Duration of commits.", buckets, commits.total_s)
+
+
+def _buckets(bounds_s: Iterable[float], histogram: Histogram) -> list[tuple[str, float]]:
+    return list(zip(map(floatToGoString, (*bounds_s, float("inf"))), accumulate(histogram.counts), strict=True))
+
+
+def _delivery(snapshot: Snapshot) -> Iterator[Metric]:
+    delivery = snapshot.delivery
+    help = "Age of the oldest message that any host of the group has yet to acknowledge, even a sleeping one."
+    yield _gauge("oldest_waiting_seconds", help, delivery.oldest_waiting_s)
+    help = "Longest time for which a host has been attached here without acknowledging a waiting message."
+    yield _gauge("oldest_unacknowledged_seconds", help, delivery.oldest_attached_s)
+    help = "Time until an attached host acknowledges: from acceptance (fresh), or from the session's start (backlog)."
+    latency = HistogramMetricFamily(PREFIX + "delivery_latency_seconds", help, labels=["messages"])
+    for label, histogram in (("fresh", delivery.fresh), ("backlog", delivery.backlog)):
+        latency.add_metric([label], _buckets((bound / SECOND for bound in BOUNDS), histogram), histogram.total_s)
+    yield latency
 
 
 def _counters(snapshot: Snapshot) -> Iterator[Metric]:

@@ -13,6 +13,7 @@ from roamcast.middleware.model.fitness import Ailment
 from roamcast.middleware.model.rows import TOPIC_KINDS, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRow
+from roamcast.middleware.station.status import CoreStatus
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import ACTIVE
 from roamcast.mss_station.errors import StoreDamaged, StoreError
@@ -22,7 +23,16 @@ from roamcast.mss_station.mail.service import MailService
 from roamcast.mss_station.monitoring.census import Census
 from roamcast.mss_station.monitoring.health import Health, assess
 from roamcast.mss_station.monitoring.reports import PeerReports, report_json, report_of
-from roamcast.mss_station.monitoring.snapshot import Faults, Hosts, Intake, Peer, Snapshot, StationProcess, Storage
+from roamcast.mss_station.monitoring.snapshot import (
+    Delivery,
+    Faults,
+    Hosts,
+    Intake,
+    Peer,
+    Snapshot,
+    StationProcess,
+    Storage,
+)
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
@@ -32,6 +42,7 @@ from roamcast.mss_station.services.waiting import WaitingHosts
 from roamcast.mss_station.services.wakeup import Wakeups
 from roamcast.mss_station.store import Store, StoreWrite
 from roamcast.mss_station.system.control import Json
+from roamcast.mss_station.system.histogram import Histogram
 from roamcast.mss_station.system.metrics import Metrics
 
 MESSAGE_KINDS: Final = TOPIC_KINDS | {Kind.BROADCAST, Kind.MAIL}
@@ -187,6 +198,7 @@ class Sampler:
             handshakes_failed=tuple((port, sum(each.failed.values())) for port, each in handshakes.items()),
             keys_refused=tuple({**dict.fromkeys(handshakes, 0), **self._listeners.zap.refused}.items()),
             commits=self._metrics.commit_histogram(),
+            delivery=self._delivery(core, wall),
             wall=wall,
             is_watched=self._is_watched(),
             waiting=tuple(self._census.counts.items()),
@@ -198,6 +210,13 @@ class Sampler:
         now = self._engine.clock.now()
         links = _link_states(self._engine)
         return [{**link, "health": report_json(self._reports.current(link["slot"], now))} for link in links]
+
+    def _delivery(self, core: CoreStatus, wall: int) -> Delivery:
+        waiting, latency = core.retention.waiting, core.latency
+        fresh, backlog = (Histogram(tuple(one.counts), one.total / SECOND) for one in (latency.fresh, latency.backlog))
+        if self._engine.committer.state == CLOSED or not waiting.has_surveyed:  # the core knows of no message
+            return Delivery(None, None, fresh, backlog)
+        return Delivery(waiting.oldest_age(wall) / SECOND, waiting.attached_age(wall) / SECOND, fresh, backlog)
 
     def _intake(self) -> Intake:
         engine, core = self._engine, self._engine.core

@@ -106,6 +106,19 @@ class Hosts:
 
 
 @dataclass(frozen=True, slots=True)
+class Delivery:
+    """How long messages wait for hosts, in seconds. The ages are None while the station cannot know them."""
+
+    oldest_waiting_s: float | None
+    """The age of the oldest message that any host of the group has yet to acknowledge."""
+    oldest_attached_s: float | None
+    """The longest time for which a message has waited during a session at this station."""
+    fresh: Histogram
+    backlog: Histogram
+    """As in `DeliveryLatency`."""
+
+
+@dataclass(frozen=True, slots=True)
 class Storage:
     """The stored messages and the disk. The size of a file or volume is None if it cannot be read."""
 
@@ -159,6 +172,7 @@ class Snapshot:
     keys_refused: Counts
     """This and the two previous fields count by port."""
     commits: Histogram
+    delivery: Delivery
     wall: int = 0
     """The UTC time in microseconds."""
     is_watched: bool = False

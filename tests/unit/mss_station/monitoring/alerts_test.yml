@@ -24,11 +24,35 @@ tests:
       - {series: 'roamcast_commits_failed_total', values: 0 1x119}
       - {series: 'roamcast_events_total{event="backlog-discarded"}', values: 0x120}
       - {series: 'roamcast_events_total{event="linked"}', values: 0+1x120}
+      - {series: 'roamcast_oldest_waiting_seconds', values: 30x120}
+      - {series: 'roamcast_oldest_unacknowledged_seconds', values: 0x76 60+60x12 0x30}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="5.0"}', values: 0+95x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="10.0"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="+Inf"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_count{messages="fresh"}', values: 0+100x120}
       - {series: 'process_open_fds{job="roamcast"}', values: 500x120}
       - {series: 'process_max_fds{job="roamcast"}', values: 1024x120}
     promql_expr_test:
       - expr: count by (__name__, alertname) (ALERTS{alertstate="firing"})
         eval_time: 90m
+        exp_samples: []
+
+  - name: phones sleep through a long weekend and then read their backlogs slowly, and one has a bad link
+    interval: 1m
+    input_series:
+      - {series: 'roamcast_oldest_waiting_seconds', values: 300000+60x120}
+      - {series: 'roamcast_oldest_unacknowledged_seconds', values: 0x80 60+60x8 0x30}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="backlog",le="5.0"}', values: 0+0x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="backlog",le="10.0"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="backlog",le="+Inf"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_count{messages="backlog"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="5.0"}', values: 0+0x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="10.0"}', values: 0+2x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="+Inf"}', values: 0+2x120}
+      - {series: 'roamcast_delivery_latency_seconds_count{messages="fresh"}', values: 0+2x120}
+    promql_expr_test:
+      - expr: count by (__name__, alertname) (ALERTS)
+        eval_time: 89m
         exp_samples: []
 
   - name: a sick station
@@ -50,6 +74,13 @@ tests:
       - {series: 'roamcast_commit_duration_seconds_bucket{le="+Inf"}', values: 0+100x120}
       - {series: 'roamcast_commits_failed_total', values: 0x85 1x34}
       - {series: 'roamcast_events_total{event="backlog-discarded"}', values: 0x80 1x39}
+      - {series: 'roamcast_oldest_waiting_seconds{instance="north"}', values: 345600+60x120}
+      - {series: 'roamcast_oldest_waiting_seconds{instance="south"}', values: 345600+60x120}
+      - {series: 'roamcast_oldest_unacknowledged_seconds', values: 0+60x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="5.0"}', values: 0+80x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="10.0"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_bucket{messages="fresh",le="+Inf"}', values: 0+100x120}
+      - {series: 'roamcast_delivery_latency_seconds_count{messages="fresh"}', values: 0+100x120}
       - {series: 'process_open_fds{job="roamcast"}', values: 900x120}
       - {series: 'process_max_fds{job="roamcast"}', values: 1024x120}
     promql_expr_test:
@@ -64,6 +95,9 @@ tests:
           - {labels: 'ALERTS{alertname="RoamcastMessagesHeldBack"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastOneCopy"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastProblem"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastMessagesUnacknowledged"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastMessagesWaitingForDays"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastDeliverySlow"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastDiskFilling"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBacklogWillFillDisk"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastCommitsSlow"}', value: 1}

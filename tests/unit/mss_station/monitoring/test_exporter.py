@@ -9,10 +9,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from roamcast.mss_station.monitoring.exporter import exposition
 from roamcast.mss_station.monitoring.health import assess
-from roamcast.mss_station.monitoring.snapshot import Intake, Snapshot
+from roamcast.mss_station.monitoring.snapshot import Delivery, Intake, Snapshot
+from roamcast.mss_station.system.histogram import Histogram
 from roamcast.mss_station.system.metrics import Metrics
 from tests.support.tools import run_tool
-from tests.unit.mss_station.monitoring.snapshots import SOUTH_DOWN, snapshot
+from tests.unit.mss_station.monitoring.snapshots import NO_SAMPLES, SOUTH_DOWN, snapshot
 
 ROOT = Path(__file__).resolve().parents[4]
 RULES = ROOT / "examples" / "deploy" / "alerts.yml"
@@ -37,6 +38,16 @@ def test_every_counter_is_exported_without_being_listed() -> None:
     assert found["roamcast_frames_rejected_total", "peer.z"] == 3
     assert found["roamcast_live_messages_total", "given"] == 4
     assert {key[1]: found[key] for key in found if key[0] == "roamcast_operations_total"} == {'a "new"\n_ms': 5}
+
+
+def test_the_waiting_times_are_exported_and_an_unknown_age_is_not_zero() -> None:
+    fresh = Histogram((1, 0, 0, 2, *NO_SAMPLES.counts[4:-1], 1), 4_000.0)
+    found = samples(snapshot(delivery=Delivery(90.5, 12.0, fresh, NO_SAMPLES)))
+    assert (found["roamcast_oldest_waiting_seconds",], found["roamcast_oldest_unacknowledged_seconds",]) == (90.5, 12)
+    buckets = {key[1:]: count for key, count in found.items() if key[0] == "roamcast_delivery_latency_seconds_bucket"}
+    assert [buckets[bound, "fresh"] for bound in ("0.5", "1.0", "5.0", "+Inf")] == [1, 3, 3, 4]
+    assert buckets["+Inf", "backlog"] == 0
+    assert ("roamcast_oldest_waiting_seconds",) not in samples(snapshot(delivery=Delivery(None, None, fresh, fresh)))
 
 
 def test_the_histogram_is_cumulative_with_inclusive_bounds() -> None:
@@ -72,13 +83,13 @@ def test_the_manual_lists_exactly_the_metrics() -> None:
 
 def test_the_rules_name_only_metrics_and_label_values_that_exist() -> None:
     found = samples(snapshot())
-    expressions = re.findall(r"expr: (.*)", RULES.read_text())
+    expressions = re.findall(r"expr: (.*(?:\n {10}.*)*)", RULES.read_text())
     used = [each for line in expressions for each in re.findall(r"\b((?:roamcast|process)_\w+)(\{.*?\})?", line)]
     assert len(used) >= len(expressions) > 10
     for name, selector in used:
         assert name in {key[0] for key in found}
         for values in re.findall(r'\b(?!job)\w+[=!~]+"(.*?)"', selector):
-            assert all((name, value) in found for value in values.split("|")), selector
+            assert all(any(key[0] == name and value in key for key in found) for value in values.split("|")), selector
 
 
 def test_promtool_accepts_the_rules_and_each_fires_in_its_test() -> None:
