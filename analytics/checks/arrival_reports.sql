@@ -11,8 +11,7 @@ WHERE o.outcome = {{ DELIVERED }} AND o.wall < {{ margin_start }}
 -- check report_false if any('reported_events') and any('requests')
 -- says station {station} reported {message} as delivered in {other}, but host {recipient} {reason}
 -- Finds a report of a delivery that the recipient had not acknowledged by then, or had acknowledged only after the
--- message's expiry. If a gap that began before the report may hide the acknowledgement, the finding is undecided on the
--- day of a gap, and is not reported on later days.
+-- message's expiry. A report is not checked if a gap that began before it may hide the acknowledgement.
 -- Example: bob expires while ada's m waits for him. His token covers m after his return, so station 2 reports m as
 -- delivered.
 SELECT m.client, m.station, r.message, m.report AS other, m.wall,
@@ -21,13 +20,12 @@ SELECT m.client, m.station, r.message, m.report AS other, m.wall,
         WHEN r.acked_at <= m.wall + {{ margin }} THEN 'acknowledged it only after its expiry'
         WHEN r.skipped_at <= m.wall + {{ margin }} THEN 'went past it without receiving it'
         ELSE 'had not acknowledged it'
-    END AS reason,
-    if(r.hidden_from <= m.wall + {{ margin }}, '{{ 'undecided' if gaps_of_day else 'earlier' }}', 'violation')
-        AS severity
+    END AS reason
 FROM {{ ref('delivered_marks') }} m
 JOIN {{ ref('requests') }} r ON r.host = m.host AND r.incarnation = m.incarnation AND r.number = m.number
 LEFT JOIN (SELECT host, min(name) AS name FROM {{ ref('clients') }} GROUP BY host) c ON c.host = r.recipient
 WHERE NOT (r.is_timely AND r.acked_at <= m.wall + {{ margin }})
+    AND coalesce(r.hidden_from, {{ NEVER }}) > m.wall + {{ margin }}
 
 -- check report_false if any('reported_events')
 -- says station {station} reported number {number} of {sender} as delivered in {other}, but no such message has asked for a report

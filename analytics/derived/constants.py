@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from roamcast.analytics.ingest.bounds import DIRECT_KINDS, EPOCH_MAX, TIME_MAX
+from roamcast.analytics.ingest.bounds import EPOCH_MAX, TIME_MAX
 from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.backlog import FACTS
 from roamcast.analytics.model.days import HOUR
@@ -25,6 +25,7 @@ from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.reports import Outcome
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
+    DIRECT_KINDS,
     FAMILIES_FROM,
     PRESENCE_KINDS,
     STATION_KINDS,
@@ -64,7 +65,7 @@ CONSTANTS: dict[str, Any] = {
     "LEFT": LEFT,
     "DELIVERED": list(Outcome).index(Outcome.DELIVERED),
     "Kind": Kind,
-    "SENT_KINDS": set(Kind) - STATION_KINDS - {Kind.REPORT},
+    "SENT_KINDS": set(Kind) - STATION_KINDS,
     "DIRECT_KINDS": DIRECT_KINDS,
     "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,
     "PUBLISHED_KINDS": TOPIC_KINDS | PRESENCE_KINDS,

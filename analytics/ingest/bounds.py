@@ -16,7 +16,7 @@ from roamcast.analytics.model.evidence import DAMAGED, OPEN, TORN, Columns, Segm
 from roamcast.analytics.model.ids import N_MAX
 from roamcast.analytics.model.tables import Flags
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
-from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
+from roamcast.middleware.model.rows import DIRECT_KINDS, PRESENCE_KINDS, Kind
 from roamcast.middleware.model.timeline import RUN_IDS
 
 SLOT_MAX = 1_023
@@ -30,9 +30,6 @@ TIME_MAX = 1 << 56
 
 STAMP_MAX = (1 << 53) - 1
 """The latest timestamp of a live message in microseconds, in the year 2255."""
-
-DIRECT_KINDS = frozenset({Kind.MAIL, Kind.REFUSED, Kind.REPORT})
-"""The kinds of entries whose addressee is the one host that receives them."""
 
 _slot, _n, _epoch, _time = (0, SLOT_MAX), (0, N_MAX), (0, EPOCH_MAX), (0, TIME_MAX)
 _position, _host, _small = (1 - PLACE_ZERO, PLACE_ZERO - 1), (0, (SLOT_MAX + 1 << 32) - 1), (0, 127)

@@ -34,7 +34,7 @@ LEADS = {
     "unverified": "{who} may have missed {message}",
     "given_unclaimed": "only its journal shows that {who} received {message}",
     "skipped_early": "{who} skipped {message}, although it had not expired",
-    "report_false": "a report told {who} {when} that its message was delivered, and no log proves that",
+    "report_false": "a report told {who} {when} that its message was delivered, which the logs contradict",
     "report_missing": "{who} got no report on a message whose fate was decided {when}",
     "discarded": "{who} will never receive {waiting}, which the stations discarded {when}",
     "discontinuity": "{who} was told {when} that it may have missed messages",

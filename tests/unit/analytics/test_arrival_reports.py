@@ -358,13 +358,15 @@ def test_a_missing_segment_causes_no_accusation(station: int, day: int) -> None:
 
 
 @pytest.mark.long
-def test_a_report_is_undecided_if_a_gap_may_hide_the_acknowledgement() -> None:
+def test_a_night_is_only_undecided_if_a_gap_may_hide_the_acknowledgement() -> None:
     world = ReportingWorld()
     message = world.ask()
     world.wait(1)
     world.report(message, station=1)
     world.wait(1)
-    assert of_reports(audited(world, (2, 2))[1]) == [("report_false", "undecided")]
+    assert of_reports(audited(world)[1]) == [("report_false", "violation")]
+    night = audited(world, (2, 2))[1]
+    assert night.report.verdict == "undecided" and of_reports(night) == []
 
 
 @pytest.mark.long
