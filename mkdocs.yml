@@ -96,6 +96,7 @@ nav:
           - internals/causal-broadcast.md
           - internals/custody.md
           - internals/failover.md
+          - internals/arrival-reports.md
           - internals/clocks.md
           - internals/subscriptions.md
           - internals/membership.md

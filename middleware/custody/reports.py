@@ -102,11 +102,10 @@ class Reports:
             self._due = station.now + delay
         return True
 
-    def progressed(self, host: int) -> None:
+    def progressed(self, host: int, reported: Vector) -> None:
         """Note that a delivered entry has raised the host's `reported`."""
-        if host in self._unreported.newest:
-            self._unreported.release(host)
-        if covers(self.station.registry.state(host).reported, self._written.get(host, ())):
+        self._unreported.release(host, reported)
+        if covers(reported, self._written.get(host, ())):
             self._written.pop(host, None)
 
     def _known(self, host: int) -> Vector:
@@ -140,7 +139,8 @@ class Reports:
                 del self._scans[host]
         self._due = station.now if self._turns else None
         self._write_reports()
-        self._publish(list(complete))
+        if complete:
+            station.publish([HostProgress(host, 0, reported=self._written[host]) for host in complete])
 
     def _read(self, host: int, scan: _Scan, limit: int) -> int:
         """Note the outcomes of the scan's next entries. Return their number, which is below `limit` at its end."""
@@ -186,15 +186,3 @@ class Reports:
                 station.log(REPORTED, station.own, n, *sender, list(Outcome).index(outcome), numbers)
                 body = Report(outcome, sender.incarnation & 0xFFFFFFFF, tuple(numbers)).pack()
                 station.write_row(Kind.REPORT, 0, 0, addressee=sender.number, body=body)
-
-    def _publish(self, hosts: list[int]) -> None:
-        station = self.station
-        updates = []
-        for host in hosts:
-            if not station.is_forgotten(host):
-                updates.append(HostProgress(host, 0, reported=self._written[host]))
-            # A PROGRESS entry would bring a forgotten host back, so each station reports its messages for itself.
-            elif covers(self._written.pop(host), self._unreported.newest.get(host, ())):
-                self._unreported.newest.pop(host, None)
-        if updates:
-            station.publish(updates)

@@ -29,7 +29,7 @@ class Unreported:
                 if row.asks and row.position is not None:
                     self.add(row)
         for host in list(self.newest):
-            self.release(host)
+            self.release(host, registry.state(host).reported)
 
     def add(self, row: Row) -> None:
         """Note a delivered entry that asks for a report."""
@@ -38,9 +38,9 @@ class Unreported:
         if entry(newest, slot) < row.n:
             self.newest[row.addressee] = (*newest[:slot], *[0] * (slot - len(newest)), row.n, *newest[slot + 1 :])
 
-    def release(self, host: int) -> None:
-        """Forget a recipient if all its messages have their reports."""
-        if covers(self._registry.state(host).reported, self.newest[host]):
+    def release(self, host: int, reported: Vector) -> None:
+        """Forget a recipient if `reported` covers all its messages."""
+        if host in self.newest and covers(reported, self.newest[host]):
             del self.newest[host]
 
     def may_cover(self, upto: Vector, host: int, written: Vector = ()) -> bool:

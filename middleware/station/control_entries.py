@@ -171,13 +171,10 @@ class ControlEntries:
     def _reported(self, update: HostProgress) -> list[Write]:
         """Raise a host's `reported`. That is no sign of life, so the rest of its state stays as it is."""
         station, host = self.station, update.host
-        if station.is_forgotten(host):
-            return []
         state = station.registry.state(host)
         state = replace(state, reported=raised(state.reported, update.reported))
-        writes = [*self._introduce(host), station.registry.put(state)]
-        self._sessions.reports.progressed(host)
-        return writes
+        self._sessions.reports.progressed(host, state.reported)
+        return [] if station.is_forgotten(host) else [*self._introduce(host), station.registry.put(state)]
 
     def _current(self, host: int) -> HostId:
         entry = self.station.hosts.get(host)

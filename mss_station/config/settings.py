@@ -423,7 +423,8 @@ SETTINGS: Final = {
         Setting(
             "may-see-presence",
             Kind.HOSTS,
-            "Hosts that may subscribe to presence. The subscriptions of a host that loses this permission end.",
+            "Hosts that may subscribe to presence, or ask whether a message has arrived. The subscriptions of a host "
+            "that loses this permission end.",
             "*",
         ),
         _core("presence-grace", Kind.DURATION, "Time without a connection before a host is reported as away.", MS, DAY),

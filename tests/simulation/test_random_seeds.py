@@ -21,6 +21,7 @@ from roamcast.middleware.simulator.scenarios.stations.run import run
         ("failover", 4),
         ("ttl", 2),
         ("upgrade", 3),
+        ("arrival", 4),
     ],
 )
 def test_guarantees_hold_under_random_seeds(scenario: str, count: int, seed: int) -> None:

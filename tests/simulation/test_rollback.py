@@ -17,3 +17,10 @@ def test_no_loss_is_silent(options: dict[str, int], reached: str) -> None:
     results = [run_rollback(seed, overrides=options) for seed in range(sample_size(full=8, long=60))]
     assert [(result.seed, result.rule, result.witness) for result in results if result.rule] == []
     assert any(result.counts[reached] for result in results)
+
+
+def test_no_mark_is_false() -> None:
+    seeds = range(sample_size(full=3, long=60))
+    results = [run_rollback(seed, overrides={"confirm": 1.0, "mail": 0.9}) for seed in seeds]
+    assert [(result.seed, result.rule, result.witness) for result in results if result.rule] == []
+    assert any(result.counts["marks"] for result in results)

@@ -27,7 +27,7 @@ def test_few_has_few_hosts_and_long_has_many_messages() -> None:
 
 def test_every_choice_comes_up() -> None:
     scenarios = ("mixed", "group", "topics", "mixed-live", "composite", "failover", "ttl", "revocations", "upgrade")
-    drawn = [draw(scenario, seed) for seed in range(60) for scenario in scenarios]
+    drawn = [draw(scenario, seed) for seed in range(60) for scenario in (*scenarios, "arrival")]
     for field in fields(Options):
         assert len({getattr(options, field.name): None for options in drawn}) > 1, field.name
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.mutation.patches import (
+    arrival,
     catch_up,
     failover,
     lifetimes,
@@ -23,6 +24,7 @@ AREAS = (
     topics,
     catch_up,
     lifetimes,
+    arrival,
     limits,
     mobile_host,
     pair,

@@ -18,6 +18,7 @@ from itertools import product
 from typing import Any
 
 from roamcast.middleware.model.effects import Notice
+from roamcast.middleware.model.reports import Outcome
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.simulator.checkers.arrival import MarkChecker
 from roamcast.middleware.simulator.checkers.rollback import RollbackChecker
@@ -70,7 +71,8 @@ class RollbackRun(Simulation):
     def __init__(self, seed: int, options: RollbackOptions, disk_faults: frozenset[str] = frozenset()) -> None:
         super().__init__(seed, options, disk_faults)
         self._events = RollbackChecker()
-        self.trace.listener = MarkChecker(self._events.observe).observe
+        self._marks = MarkChecker(self._events.observe)
+        self.trace.listener = self._marks.observe
         self._rng = stream(seed, "rollback")
         self._victim = self.stations[self._rng.choice(self.group.slots)]
         self._forks = 0
@@ -168,7 +170,8 @@ class RollbackRun(Simulation):
     def counts(self) -> dict[str, int]:
         """Return the activity counters."""
         events, stopped = self._events, len(self.group.lost)
-        return {"messages": len(events.stored), "stopped": stopped, "forks": self._forks, "gaps": events.gaps}
+        counts = {"messages": len(events.stored), "stopped": stopped, "forks": self._forks, "gaps": events.gaps}
+        return counts | ({"marks": self._marks.outcomes[Outcome.DELIVERED]} if self.options.confirm else {})
 
 
 def run_rollback(

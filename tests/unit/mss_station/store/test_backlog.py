@@ -11,9 +11,18 @@ from pathlib import Path
 import pytest
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.backlog import EVERYBODY, Duplicate, PutBody, TrimBacklog
+from roamcast.middleware.model.backlog import (
+    EVERYBODY,
+    NOBODY,
+    BacklogEntry,
+    Duplicate,
+    MemoryBacklog,
+    PutBacklog,
+    PutBody,
+    TrimBacklog,
+)
 from roamcast.middleware.model.host_state import HostState
-from roamcast.middleware.model.rows import Kind, Row, SpoolItem
+from roamcast.middleware.model.rows import ASKS, Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropRows, PutDuplicate, PutHostState, PutItems, PutRow
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import (
@@ -25,6 +34,7 @@ from roamcast.mss_station.store import (
     inventory,
     opening,
     payloads,
+    verification,
 )
 from tests.unit.mss_station.store.filling import archive
 from tests.unit.mss_station.store.tampering import ITEM, edit, flip_a_bit
@@ -56,6 +66,25 @@ def test_many_archived_payloads_are_read_at_once(store: Store, make_row: MakeRow
 def test_a_trim_spares_the_entries_that_follow_it(store: Store, make_row: MakeRow) -> None:
     store.commit([archive(make_row(1)), TrimBacklog(EVERYBODY, 9), archive(make_row(2))])
     assert [entry.position for entry in store.load().backlog.following(0, 9)] == [2]
+
+
+def test_the_queues_with_requests_for_reports_are_listed_until_those_are_trimmed(
+    store: Store, make_row: MakeRow
+) -> None:
+    ada, bob, cy = (-(1 << 32 | number) for number in (1, 2, 3))
+    layout = [(ada, ASKS), (bob, ASKS), (ada, ASKS), (cy, 0), (NOBODY, ASKS), (ada, 0), (bob, 0)]
+    rows = (replace(make_row(n), kind=Kind.MAIL, timestamp=flag, position=n) for n, (_, flag) in enumerate(layout, 1))
+    entries = (BacklogEntry(row.n, row, layout[row.n - 1][0], (0, row.n), row.n, 0) for row in rows)
+    memory = MemoryBacklog()
+    for writes, listed in (
+        ([PutBacklog(tuple(entries))], [(bob, (0, 2)), (ada, (0, 3))]),
+        ([TrimBacklog(ada, 1), TrimBacklog(bob, 2), TrimBacklog(NOBODY, 5)], [(ada, (0, 3))]),
+        ([TrimBacklog(ada, 3)], []),
+    ):
+        store.commit(writes)
+        memory.committed(writes)
+        assert list(store.load().backlog.asking()) == memory.asking() == listed
+        verification.verify(store._connection, store._path)
 
 
 def test_a_body_completes_an_archived_entry_whose_log_row_awaits_deletion(store: Store, make_row: MakeRow) -> None:
