@@ -154,6 +154,10 @@ class Deployment:
             self._services[station].terminate()
             assert self._services[station].wait(TIMEOUT_S) == 0
 
+    def exit_code(self, name: str) -> int:
+        """Wait for a process that ends by itself."""
+        return self._services[name].wait(TIMEOUT_S)
+
     def kill(self, station: str) -> None:
         self._services[station].kill()
         self._services[station].wait(TIMEOUT_S)

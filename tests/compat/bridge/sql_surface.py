@@ -15,8 +15,8 @@ ORDER BY table_name, ordinal_position
 FUNCTIONS = """
 SELECT proname, pg_get_function_result(oid), pg_get_function_arguments(oid) FROM pg_proc
 WHERE pronamespace = 'roamcast'::regnamespace
-    AND proname IN ('claim', 'claim_fair', 'erase', 'fail', 'retry', 'send', 'send_bulk', 'send_each', 'send_live',
-        'utf8')
+    AND proname IN ('claim', 'claim_fair', 'claim_outcomes', 'erase', 'fail', 'fail_outcome', 'retry', 'retry_outcome',
+        'send', 'send_bulk', 'send_each', 'send_live', 'utf8')
 ORDER BY proname, pronargs - pronargdefaults DESC
 """
 """Of several functions with one name, the one that needs the fewest arguments comes last, and is described."""

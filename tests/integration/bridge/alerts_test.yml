@@ -13,6 +13,7 @@ tests:
       - {series: 'roamcast_bridge_inbox_oldest_seconds{job="roamcast-bridge"}', values: 9x5 400x4}
       - {series: 'roamcast_bridge_outbox_oldest_seconds{job="roamcast-bridge"}', values: 9x5 400x4}
       - {series: 'roamcast_bridge_inbox_failed{job="roamcast-bridge"}', values: 0x5 1x4}
+      - {series: 'roamcast_bridge_outcomes_failed{job="roamcast-bridge"}', values: 0x5 1x4}
       - {series: 'roamcast_bridge_subscriptions_missing{job="roamcast-bridge"}', values: 0x5 1x4}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 5m, exp_samples: []}
@@ -23,6 +24,7 @@ tests:
           - {labels: 'ALERTS{alertname="RoamcastBridgeWorkersBehind"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBridgeOutboxStuck"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBridgeRowsSetAside"}', value: 1}
+          - {labels: 'ALERTS{alertname="RoamcastBridgeOutcomesSetAside"}', value: 1}
           - {labels: 'ALERTS{alertname="RoamcastBridgeNotSubscribed"}', value: 1}
 
   - name: a single loss of each kind is reported for an hour

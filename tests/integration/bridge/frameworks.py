@@ -145,7 +145,21 @@ def django_worker(kind, url, options):
     return DjangoWorker(handle, **options)
 
 
+def pass_on(db, row):
+    send(db, f"{row.outcome}-{row.attempts}", to=row.recipient, confirm=True)
+    if not row.attempts:
+        raise ValueError("no")
+
+
+async def pass_on_async(db, row):
+    await send_async(db, f"{row.outcome}-{row.attempts}", to=[row.recipient], confirm=True)
+    if not row.attempts:
+        raise ValueError("no")
+
+
 def build(kind, url, options):
+    if options.pop("outcomes", False):
+        options["on_outcome"] = pass_on_async if kind in ASYNC_KINDS else pass_on
     engine_url = url.replace("://", f"+{kind.rpartition('-')[2]}://")
     if kind.startswith("django"):
         return django_worker(kind, url, options)

@@ -7,6 +7,7 @@ import threading
 
 import psycopg
 
+from examples.support.postgres import PASSWORD
 from roamcast.mh_agent import Message
 from roamcast.mss_station.backend.bridge import Worker, inbox
 from roamcast.mss_station.backend.bridge.database import Database
@@ -35,6 +36,14 @@ class Tables:
         db = psycopg.connect(self.url, options="-c lock_timeout=30s", **options)
         self._cleanup.callback(db.close)
         return db
+
+    def add_role(self, postgres, *rights):
+        """Return the name and a connection of a new role that may use the schema, and has these rights."""
+        role = f"{self.db.info.dbname}_role{next(self._numbers)}"
+        postgres.administer(f"CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'")
+        for each in ("USAGE ON SCHEMA roamcast", *rights):
+            self.db.execute(f"GRANT {each} TO {role}")
+        return role, self.connect(autocommit=True, user=role)
 
     def new_session(self):
         return DatabaseSession(self.connect(autocommit=True), Database(self.url), lambda: None)

@@ -209,3 +209,20 @@ def test_metrics_show_waiting_rows_and_only_finished_rows_are_pruned(backend):
     expected = {"active": 1, "attached": 0, "database_up": 1, "inbox_waiting": 2, "inbox_failed": 1}
     expected |= {"outbox_waiting": 1, "received_total": 4, "sent_total stored": 1}
     assert {name: metrics[name] for name in expected} == expected
+
+
+def test_a_presence_row_has_the_time_of_the_change(backend):
+    phone, watcher = backend.phone(), backend.phone()
+    options = "--subscribe", f"$presence/{phone.name}"
+    bridge = backend.bridge(*options)
+    backend.rows(1, "SELECT 1 FROM roamcast.inbox WHERE body = 'online' AND time <= received_at")
+    assert bridge.stop() == 0
+    watcher.subscribe(options[1])
+    [(before,)] = backend.sql("SELECT now()")
+    phone.close()
+    while getattr(event := watcher.receive(TIMEOUT_S), "online", True):
+        event.ack()
+    [(after,)] = backend.sql("SELECT now()")
+    backend.bridge(*options)
+    [(time, received_at)] = backend.rows(1, "SELECT time, received_at FROM roamcast.inbox WHERE body = 'offline'")
+    assert before <= time <= after < received_at

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import tarfile
 from contextlib import ExitStack
-from pathlib import Path
-from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -13,32 +10,13 @@ import pytest
 from examples.support.postgres import PASSWORD
 from roamcast.mss_station.backend.bridge import bulk_index, schema, send
 from roamcast.mss_station.backend.bridge.database import Database, Unusable
+from tests.integration.bridge.releases import HOST, load, migrate, revision
 from tests.integration.bridge.tables import Tables
 from tests.support.tools import run_tool
 from tests.support.waiting import until
 
-RECORDED = Path(__file__).parents[2] / "compat" / "recorded"
 REVISIONS = {"0.3.0": 1, "0.4.0": 2, "0.5.0": 3, "0.6.0": 4}
 REMEDY = "run `mss-station bridge --migrate` as the owner of its tables"
-HOST = SimpleNamespace(group="g", name="h")
-
-
-def load(url, release):
-    """Load the tables and functions that a release has made, without its messages."""
-    with tarfile.open(RECORDED / release / "bridge.tar.xz") as archive, psycopg.connect(url) as db:
-        db.execute(archive.extractfile("database.sql").read())
-        db.execute("TRUNCATE roamcast.inbox, roamcast.heads, roamcast.outbox")
-        db.execute("UPDATE roamcast.bridge SET group_name = 'g', host = 'h'")
-
-
-def revision(url):
-    with Database(url).connect("test") as connection:
-        return schema.stored_revision(connection, Database(url), HOST)
-
-
-def migrate(url):
-    with Database(url).connect("test") as connection:
-        assert next(schema.migrate(connection, Database(url), HOST), None) is None, "the migration had to wait"
 
 
 def definitions(url):

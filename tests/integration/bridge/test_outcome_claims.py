@@ -111,7 +111,8 @@ def test_an_outcome_that_ends_its_workers_connection_is_set_aside(tables, report
 
 def test_a_refused_row_with_any_content_reaches_the_handler(tables, reporting):
     tables.db.execute(
-        "INSERT INTO roamcast.outbox (topic, headers, confirm, state, reason) VALUES ('t', '[1]', true, 'refused', 'no')"
+        "INSERT INTO roamcast.outbox (topic, headers, confirm, state, reason) "
+        "VALUES ('t', '[1]', true, 'refused', 'no')"
     )
     reporting.outcomes.note_failed([1])
     reporting.work()

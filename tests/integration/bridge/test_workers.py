@@ -18,6 +18,7 @@ from roamcast.mss_station.backend.bridge import schema
 from roamcast.mss_station.backend.bridge.database import qualified
 from tests.docs.pages import steps
 from tests.integration.bridge.frameworks import ASYNC_KINDS, KINDS, RIDES, fork, run_program, serve
+from tests.integration.bridge.reporting import Reporting
 from tests.integration.bridge.tables import Tables
 from tests.support.databases import new_server
 from tests.support.tools import find_tool
@@ -88,6 +89,16 @@ def test_a_handler_sends_to_a_list(site, kind):
     site.wait_finished()
     assert site.all("SELECT recipient, body FROM roamcast.outbox ORDER BY id") == [("zoe", b"a1"), ("ada", b"a1")]
     assert site.booked() == "a1 a2"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_retried_handler_of_an_outcome_takes_effect_once(site, kind):
+    Reporting(site).deliver(1)
+    site.start(kind, outcomes=True)
+    until(lambda: site.all("SELECT FROM roamcast.outcomes WHERE state = 'done'"), "the outcome is handled")
+    sent = site.all("SELECT recipient, body, confirm FROM roamcast.outbox WHERE state = 'new'")
+    assert sent == [("ada", b"delivered-1", True)]
 
 
 @pytest.mark.long("django-psycopg2", "sqlalchemy-psycopg", "async-sqlalchemy-psycopg")
