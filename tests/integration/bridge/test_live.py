@@ -234,4 +234,5 @@ def test_the_rights_on_the_outbox_decide_and_erase_covers_live_rows(tables, post
         assert tables.all(BODIES) == [("for bob",)]
         tables.db.execute("REVOKE ALL ON roamcast.live FROM PUBLIC")
         send(guest, "durable", to="bob")
-        assert guest.execute("SELECT roamcast.erase('bob')").fetchall() == [(1,)]
+        assert guest.execute("SELECT roamcast.erase('bob')").fetchall() == [(2,)]
+        assert tables.all(BODIES) == []

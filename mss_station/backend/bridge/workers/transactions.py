@@ -17,7 +17,7 @@ import os
 import secrets
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import psycopg
 
@@ -149,9 +149,8 @@ class Transactions:
                 await self._fail(row, error)
 
     async def _call_handler(self, row: InboxRow | OutcomeRow, has_crashed: bool) -> None:
-        handler: Callable[[Any, Any], object] | None
-        handler = self._job.handler if isinstance(row, InboxRow) else self._job.on_outcome
-        assert handler is not None
+        chosen = self._job.handler if isinstance(row, InboxRow) else self._job.on_outcome
+        handler = cast(Callable[[Any, InboxRow | OutcomeRow], object], chosen)
         async with self._job.connector.scope() as db:
             with requiring_await():
                 result = handler(db, row)
