@@ -1,7 +1,8 @@
 """Generated histories for the audit: simulated days of real cores, whose applications know every delivery.
 
-Each seed spans several midnights. Some histories have journals, and some lack segments. The local engine audits the
-histories. With `--spark`, Spark audits signed files instead, and must also agree with the local engine.
+Each seed spans several midnights. Some histories have journals or arrival reports, and some lack segments. The local
+engine audits the histories. With `--spark`, Spark audits signed files instead, and must also agree with the local
+engine.
 
 Each history is played twice, and both runs are audited night by night and at once. In the second run, a station skips
 or repeats one delivery, or swaps two that are causally ordered. It does so in one of three places:
@@ -15,7 +16,7 @@ one is tried. The results are compared with the history's *truth*: all logs, inc
 the applications received.
 
 - violations.py: a finding names the fault's host, and its message or a range that holds it. No other host has a
-  violation, unless the fault is in a station's order.
+  violation, unless the fault is in a station's order, or a sender was told that the skipped message was delivered.
 - undecided.py: each undecided finding has a cause that the truth shows, such as a gap in the log of that host's
   station.
 - deliveries.py: the delivery rows match what the applications acknowledged.

@@ -23,6 +23,8 @@ Place = tuple[int, int]
 """(epoch, position)"""
 
 SKEW_MAX = 20 * MS
+REPORTS_EVERY = 4
+"""In one of this many seeds, direct messages ask for arrival reports."""
 
 
 def options_of(seed: int) -> Options:
@@ -59,6 +61,8 @@ def options_of(seed: int) -> Options:
         "gateways_count": 0,
         "layouts_count": 0,
     }
+    if seed % REPORTS_EVERY == 0:
+        overrides |= {"confirm": pick((0.5, 1.0)), "mail": 0.8, "header_bytes": 0}
     return draw(scenario, seed, overrides)
 
 

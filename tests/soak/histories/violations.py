@@ -27,8 +27,20 @@ def false_alarms(audits: Audits) -> Iterator[Objection]:
     harm = audits.truth.harm
     for result in audits.results:
         for row in result.of_severity(VIOLATION):
-            if harm is None or (harm.kind != "swap" and row["number"] != harm.client[0]):
+            is_of_victim = harm is not None and (harm.kind == "swap" or row["number"] == harm.client[0])
+            if not is_of_victim and not _is_misled_sender(row, audits.truth):
                 yield objection_to(row, result, "false alarm")
+
+
+def _is_misled_sender(row: Finding, truth: Truth) -> bool:
+    """Return whether a finding is about a `delivered` for the very message that the fault has kept from its host."""
+    harm = truth.harm
+    return (
+        harm is not None
+        and harm.kind.startswith("skip")
+        and row["kind"] == "report_false"
+        and truth.message((row["slot"], row["n"])) == truth.message(harm.entry)
+    )
 
 
 def missed_fault(audits: Audits) -> Iterator[Objection]:
