@@ -233,7 +233,8 @@ class Arrival:
         is_in_doubt = start.gap or self._predates_restore(attempt) or self.sessions.has_untold_loss(host)
         omitted = merged(state.floor, start.base) if start.skips or is_in_doubt else state.floor
         omitted = minimum(omitted, station.vector())
-        outcome = reports.Outcome.UNKNOWN if is_in_doubt else reports.Outcome.DISCARDED
+        is_discarded = not is_in_doubt and (state.may_lack_gap or not start.skips)
+        outcome = reports.Outcome.DISCARDED if is_discarded else reports.Outcome.UNKNOWN
         self.sessions.reports.require(host, omitted, outcome)
         return station.unreported.may_cover(omitted, host)
 

@@ -113,6 +113,17 @@ class Reports:
 
     # ---- scans ----
 
+    def hurry(self) -> None:
+        """Run the scans without further delay, because the station is about to stop."""
+        if self._due is not None:
+            self._due = self.station.now
+
+    @property
+    def owes_marks(self) -> bool:
+        """Whether an acknowledgement has yet to be reported. No other station knows of it, and no record stores it."""
+        marks = (scan for scans in self._scans.values() for scan in scans if scan.outcome is Outcome.DELIVERED)
+        return self.station.may_write and any(marks)
+
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` has work, or None."""
         return self._due if self.station.may_write else None
@@ -151,7 +162,7 @@ class Reports:
             is_due = row.asks and duplicates.covers(scan.upto, row) and not duplicates.covers(known, row)
             # An agent acknowledges an expired message without showing it. A report of that would also let a sender
             # probe for a host's presence unnoticed.
-            if is_due and not has_expired(row.expires, scan.expired_by):
+            if is_due and not has_expired(duplicates.earliest_expiry(row), scan.expired_by):
                 # A station that has refused a duplicate of the message leaves it out of the host's stream.
                 outcome = Outcome.UNKNOWN if duplicates and duplicates.was_refused(row) else scan.outcome
                 self._numbers.setdefault((HostId(row.host, row.incarnation), outcome), []).append(row.number)

@@ -10,6 +10,10 @@ from collections.abc import Iterable, Iterator
 
 from roamcast.middleware.model.backlog import NOBODY, BacklogMessage, Duplicate
 from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row, Vector, entry
+from roamcast.middleware.model.settings import SECOND
+
+CLOCKS_APART = 600 * SECOND
+"""The most by which the times of two stations differ. Each uses its peers' time if its own is off by half of that."""
 
 Key = tuple[int, int, int]
 """(host number, incarnation, sequence number): the identity of a message, whichever station accepted it."""
@@ -21,6 +25,8 @@ class Duplicates:
     def __init__(self, stored: Iterable[Duplicate]) -> None:
         self._by_id: dict[MessageId, Duplicate] = {}
         self._aliases: dict[Key, list[MessageId]] = {}
+        self.expiries: dict[MessageId, int] = {}
+        """The `Row.expires` of the duplicates that have been delivered since the start, if they ask for a report."""
         for duplicate in sorted(stored, key=lambda duplicate: duplicate.position):
             self.add(duplicate)
 
@@ -42,6 +48,7 @@ class Duplicates:
     def remove(self, message: MessageId) -> None:
         """Forget the duplicate with the id `message`."""
         duplicate = self._by_id.pop(message)
+        self.expiries.pop(message, None)
         key = (duplicate.host, duplicate.incarnation, duplicate.number)
         self._aliases[key].remove(message)
         if not self._aliases[key]:
@@ -59,6 +66,12 @@ class Duplicates:
     def has_alias(self, row: Row) -> bool:
         """Return whether a duplicate of the message `row` has been delivered."""
         return (row.host, row.incarnation, row.number) in self._aliases
+
+    def earliest_expiry(self, row: Row) -> int:
+        """Return a time before which no entry of a message that asks for a report expires; 0 if it has no lifetime."""
+        # Each station sets the expiry of its entry by its own clock, and a host may have been given any of them.
+        aliases = self._aliases.get((row.host, row.incarnation, row.number), ()) if row.expires else ()
+        return min([row.expires, *(self.expiries.get(alias, max(1, row.expires - CLOCKS_APART)) for alias in aliases)])
 
     def was_refused(self, row: Row | BacklogMessage) -> bool:
         """Return whether another station has refused the message `row`, which is not itself a refusal."""

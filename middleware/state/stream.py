@@ -81,7 +81,8 @@ def pending_entries(
 ) -> Iterator[PendingEntry]:
     """Return the host's pending entries after position `after`, in order. `wanted` is as in `Queues.read`.
 
-    Without presence, arrival reports are left out too: neither is worth a wake-up, or counts as a waiting message.
+    Without presence, the entries are those that are worth a wake-up unless they have expired, and an arrival report
+    comes `as_expired`.
     """
     base = base_of(station, record)
     subs, changes = subscriptions(station, record)
@@ -91,15 +92,23 @@ def pending_entries(
     boundary = station.table.first_logged - 1
     entries = _from_table(station, record.host_id.number, base, subs, changes, max(after, boundary))
     if not with_presence:
-        entries = (item for item in entries if not (isinstance(item[1], Row) and item[1].kind is Kind.REPORT))
+        entries = ((at, as_expired(one) if _is_report(one) else one) for at, one in entries)
     if after < boundary and station.queues.entries:
         after = max(after, _skip_to(station, record, base))
-        omitted = SUBSCRIPTION_KINDS if with_presence else SUBSCRIPTION_KINDS | {Kind.REPORT}
-        stored = _from_backlog(station, record.host_id.number, base, subs, changes, after, wanted, omitted)
+        stored = _from_backlog(station, record.host_id.number, base, subs, changes, after, wanted, with_presence)
         entries = chain(stored, entries)
     if lost_bodies := station.lost_bodies:
         entries = (item for item in entries if (item[1].slot, item[1].n) not in lost_bodies)
     return entries
+
+
+def _is_report(holder: Row | SpoolItem) -> bool:
+    return isinstance(holder, Row) and holder.kind is Kind.REPORT
+
+
+def as_expired(report: Row | BacklogMessage | SpoolItem) -> SpoolItem:
+    """Return an arrival report as an expired message, so that a search limits and remembers how many it passes."""
+    return SpoolItem(report.slot, report.n, None, report.size, expires=1)
 
 
 def _skip_to(station: StationState, record: Record, base: Vector) -> int:
@@ -174,7 +183,7 @@ def _from_backlog(
     changes: Sequence[Change],
     after: int,
     wanted: int,
-    omitted: frozenset[Kind],
+    with_presence: bool,
 ) -> Iterator[PendingEntry]:
     boundary = station.table.first_logged - 1
     spans = _spans(station, host, subs, changes)
@@ -195,10 +204,12 @@ def _from_backlog(
             applied(current, (change,))
             if change.position > after and change.number:
                 yield _change_entry(station, change)
-        if kind in omitted or is_covered(base, row):
+        if kind in SUBSCRIPTION_KINDS or is_covered(base, row):
             continue
         if is_header_only:  # the request for its body needs the whole entry
             yield position, station.queues.backlog.following(position - 1, 1)[0].row
+        elif not with_presence and kind is Kind.REPORT:
+            yield position, as_expired(row)
         elif audience <= EVERYBODY:
             yield position, SpoolItem(slot, n, payload, size, 0, (0, 0), expires)
         elif (item := _on_subscription(row, audience, current)) is not None:

@@ -18,7 +18,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
-from roamcast.middleware.state.stream import PendingEntry, base_of, from_acknowledged, pending_entries
+from roamcast.middleware.state.stream import PendingEntry, as_expired, base_of, from_acknowledged, pending_entries
 
 AWAY_AFTER: Final = 2 * SECOND
 """The time without a session after which a host is absent. A host that roams or reconnects needs less."""
@@ -58,8 +58,8 @@ class Absence:
     def has_messages(self, after: int = 0) -> bool | None:
         """Return whether a message waits in the host's stream beyond the log position `after`.
 
-        Expired ones do not count, nor does presence. Waking a host changes its presence, so hosts that follow
-        their own or each other's would never sleep.
+        Expired ones do not count, nor do arrival reports and presence. Waking a host changes its presence, so hosts
+        that follow their own or each other's would never sleep.
 
         Returns:
             None if the next `EXPIRED_PER_CALL` messages have expired. The next call continues after them.
@@ -86,6 +86,8 @@ class Absence:
         for position, row in chain(stored, station.table.to_host(host, after)):
             if row.kind is Kind.MAIL and not station.duplicates.covers(base, row):
                 yield position, row
+            elif row.kind is Kind.REPORT:
+                yield position, as_expired(row)
 
     def _has_unexpired(
         self, entries: Callable[[int], Iterator[PendingEntry]], after: int, is_direct: bool

@@ -667,6 +667,7 @@ class StationCore:
         """Prepare a planned stop: send all hosts to other stations. See `has_flushed`."""
         if self.joining_station is None:
             self.failover.stop()
+            self.sessions.reports.hurry()
 
     # ---- admission of messages ----
 
@@ -963,8 +964,8 @@ class StationCore:
 
     @property
     def has_flushed(self) -> bool:
-        """Whether the process may exit after `stop` without causing duplicates. The driver limits the wait."""
-        return self.failover.has_flushed
+        """Whether the process may exit after `stop` without duplicates or late marks. The driver limits the wait."""
+        return self.failover.has_flushed and not self.sessions.reports.owes_marks
 
     @property
     def clock_jumped_at(self) -> int:

@@ -151,6 +151,8 @@ class Delivery:
         audience = NOBODY if is_refused else audience_of(row)
         duplicate = Duplicate(row.slot, row.n, place.position, *host_id, row.number, audience)
         station.duplicates.add(duplicate)
+        if row.expires and row.asks:
+            station.duplicates.expiries[row.id] = row.expires
         log_order(station, row)
         before = state = station.registry.state(row.host)
         if row.kind in (Kind.SUB, Kind.NOSUB) and station.is_current(host_id):

@@ -17,12 +17,17 @@ MUTANTS = (
     Mutant(
         "expired_counts_as_delivered",
         "A station reports a message that the agent has acknowledged in the application's place.",
-        Edit(REPORTS, "Reports._read", "has_expired(row.expires, scan.expired_by)", "False"),
+        Edit(REPORTS, "Reports._read", "has_expired(duplicates.earliest_expiry(row), scan.expired_by)", "False"),
     ),
     Mutant(
         "expiry_by_own_clock",
         "A station decides by its own clock whether an agent may have skipped a message.",
         Edit(REPORTS, "Reports.require", "max(self._skew.group_clock(), self._skew.recent_clock())", "station.wall"),
+    ),
+    Mutant(
+        "expiry_of_one_entry",
+        "A station overlooks that the other entry of a resent message has expired.",
+        Edit(REPORTS, "Reports._read", "duplicates.earliest_expiry(row)", "row.expires"),
     ),
     Mutant(
         "refused_counts_as_delivered",

@@ -15,6 +15,7 @@ from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.model.topics import Senders, Topics
 from roamcast.middleware.simulator.engine.items import with_request
+from tests.unit.middleware.conftest import WALL
 from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
 from tests.unit.middleware.failover.operations import erase, lose
@@ -101,6 +102,17 @@ def test_a_request_in_the_backlog_survives_a_restart_of_all_stations(net, hosts)
     net.wait_for(lambda: outcomes(backend) == {1: "delivered"}, 2 * COLLECTED)
 
 
+@pytest.mark.parametrize("slots", [(1,), (1, 2, 3)], ids=["alone", "in a group"])
+def test_a_planned_stop_reports_the_last_acknowledgements(slots):
+    net = Group(*slots)
+    backend, ada = net.attach(backend=1, ada=slots[-1])
+    ask(backend, "ada")
+    ada.do(AgentCore.detach)
+    net.stop(slots[-1])
+    net.start(slots[-1])
+    net.wait_for(lambda: outcomes(backend) == {1: "delivered"})
+
+
 def test_a_report_that_is_lost_with_its_station_is_written_again(net, hosts):
     backend, ada = hosts
     ada.acknowledges = False
@@ -153,6 +165,24 @@ def test_reports_wait_for_an_absent_sender_without_waking_it(net, hosts):
         assert net.cores[1].absences().of(backend.number, net.now).has_messages() is False
     backend.move(3)
     net.wait_for(lambda: outcomes(backend) == {1: "delivered"})
+
+
+def test_the_search_for_a_reason_to_wake_a_sender_passes_each_report_once(monkeypatch):
+    net = Group(1)
+    backend, ada = net.attach(backend=1, ada=1)
+    ada.acknowledges = False
+    ask(backend, "ada", count=30)
+    backend.suspend()
+    for delivery in list(ada.deliveries):
+        ada.do(lambda core, token=delivery.token: core.ack(token))
+        net.run(MARKED)
+    net.run(2 * COLLECTED)
+    assert len(net.backlog(1)) == 30
+    absence = net.cores[1].absences().of(backend.number, net.now)
+    assert not (absence.has_messages() or absence.has_direct())
+    for query in ("messages", "of_audience"):
+        monkeypatch.setattr(net.cores[1].station.queues.backlog, query, lambda *_: pytest.fail("read again"))
+    assert not (absence.has_messages() or absence.has_direct())
 
 
 def test_unread_reports_count_against_the_quota_of_their_sender():
@@ -238,6 +268,35 @@ def test_a_message_that_a_faster_clock_has_expired_gets_no_report(net, hosts):
     net.wait_for(lambda: "next" in ada.got)
     ada.suspend()
     ada.move(3)
+    net.run(COLLECTED)
+    assert (ada.got, outcomes(backend)) == (["next"], {})
+
+
+@pytest.mark.rules("expiry_of_one_entry")
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_resent_message_whose_other_entry_has_expired_gets_no_report(net, restarts):
+    backend, ada = net.attach(backend=1, ada=3)
+    ada.suspend()
+    net.skews[1] = -4 * SECOND
+    net.run(SECOND)
+    net.hold = lambda *flight: set(flight[:2]) == {1, 2} or entries(of=1, to=2)(*flight)
+    backend.misses = (Uack,)
+    ask(backend, "ada", ttl=20 * SECOND)
+    backend.misses = ()
+    backend.move(2)
+    net.wait_for(lambda: backend.receipts == {1: "stored"})
+    net.release()
+    backend.send("next", to="ada")
+    earlier, later = sorted(row.expires for row in net.disks[2].rows.values() if row.asks)
+    assert later - earlier > 3 * SECOND
+    if restarts:
+        net.kill(2)
+        net.start(2)
+    net.run(earlier - WALL - net.now + 500 * MS)
+    ada.move(3)
+    net.wait_for(lambda: "next" in ada.got)
+    ada.suspend()
+    ada.move(2)
     net.run(COLLECTED)
     assert (ada.got, outcomes(backend)) == (["next"], {})
 
