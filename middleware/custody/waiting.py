@@ -3,7 +3,8 @@
 The survey has two parts. Neither counts presence, arrival reports, subscription changes or expired messages.
 
 - For the whole group, it searches the backlog's queues, the oldest head first, until no queue can hold an older
-  message. Its cost thus depends on the queues, not on the sleeping hosts. It omits the young messages in memory.
+  message. Its cost thus depends on the queues, not on the sleeping hosts, and it is one check while the last
+  result still waits. It omits the young messages in memory.
 - For this station, it visits a share of the sessions. It also has a session's contact published while a sent message
   stays unacknowledged, so that every station can tell that host from an absent one (`state.contact`).
 """
@@ -12,16 +13,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Generator, Iterator, Sequence
 from heapq import heapify, heappop
-from itertools import batched, islice
+from itertools import batched, chain, islice
 from typing import Final
 
 from roamcast.middleware.custody.floors import lowest
 from roamcast.middleware.custody.progress import HOSTS_PER_ENTRY, ProgressPublisher
 from roamcast.middleware.custody.round_robin import RoundRobinScan
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.model.backlog import EVERYBODY, NOBODY
-from roamcast.middleware.model.contact import Contact, Link
-from roamcast.middleware.model.host_state import HostProgress
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, audience_of
+from roamcast.middleware.model.host_state import Contact, HostProgress, Link
 from roamcast.middleware.model.rows import (
     PRESENCE,
     SUBSCRIPTION_KINDS,
@@ -85,12 +85,14 @@ class WaitingSurvey:
         """False until the first survey has searched the backlog."""
         self._due = 0
         self._first_logged = 0
-        self._interrupted_at: int | None = 0
-        """The monotonic time for `_report_interrupted`; 0 before the first survey, and None once it is done."""
+        self._interrupted: list[Record] | None = None
+        """The records whose sessions the start has ended, until that is published; None before the first survey."""
+        self._interrupted_at = 0
         self._oldest: Row | None = None
         self._passed: dict[int, int] = {}
         """By audience, a position up to which nothing waits, if that is beyond the queue's head."""
         self._reads = 0
+        """What is left of the budget of the current survey, or of the last one."""
         self._scan = RoundRobinScan()
         self._overdue: dict[HostSession, int] = {}
         """The UTC time since which a message has waited in each session that has an overdue one."""
@@ -125,6 +127,11 @@ class WaitingSurvey:
     def _search_queues(self) -> Generator[int, None, Row | None]:
         queues = self._station.queues.queues
         passed = self._passed = {audience: upto for audience, upto in self._passed.items() if audience in queues}
+        was_complete, self._reads = self._reads > 0, READS_PER_SURVEY
+        if was_complete and (known := self._oldest) is not None and (audience := audience_of(known)) in queues:
+            first = yield from self._first_waiting(audience, (known.position or 0) - 1)
+            if first is not None and first.id == known.id:
+                return known
         starts = [
             (after, audience)
             for audience, queue in queues.items()
@@ -134,7 +141,6 @@ class WaitingSurvey:
         heapify(starts)
         yield len(queues) // 4
         oldest: Row | None = None
-        self._reads = READS_PER_SURVEY
         while starts and self._reads > 0 and (oldest is None or starts[0][0] < (oldest.position or 0)):
             after, audience = heappop(starts)
             first = yield from self._first_waiting(audience, after)
@@ -201,20 +207,23 @@ class WaitingSurvey:
     def _report_interrupted(self) -> Iterator[int]:
         """Publish the end of the sessions that were open before the start, unless their hosts have returned."""
         station = self._station
-        if self._interrupted_at == 0:
-            self._interrupted_at = station.now + RETURN_WITHIN
-        if self._interrupted_at is None or station.now < self._interrupted_at or not self._progress.may_publish:
-            return
-        self._interrupted_at = None
-        for hosts in batched(list(station.records), HOSTS_PER_ENTRY, strict=False):
-            records = [record for host_id in hosts for record in station.stays(host_id) if record.channel is None]
-            yield from self._publish([record for record in records if self._seems_attached(record)])
-            yield 2 * len(hosts)
+        if self._interrupted is None:
+            self._interrupted, self._interrupted_at = [], station.now + RETURN_WITHIN
+            for hosts in batched(list(station.records), HOSTS_PER_STEP, strict=False):
+                self._interrupted += filter(self._seems_attached, chain.from_iterable(map(station.stays, hosts)))
+                yield 2 * len(hosts)
+        while self._interrupted and station.now >= self._interrupted_at and self._progress.may_publish:
+            records = self._interrupted[-HOSTS_PER_ENTRY:]
+            del self._interrupted[-HOSTS_PER_ENTRY:]
+            existing = (record for record in records if record in station.stays(record.host_id))
+            yield from self._publish(list(filter(self._seems_attached, existing)))
+            yield 2 * len(records)
 
     def _seems_attached(self, record: Record) -> bool:
+        """Return whether the record has no session, although the other stations think so."""
         known = self._station.registry.state(record.host_id.number).contact
         is_newest = self._station.is_current(record.host_id) and known.epoch == record.session_epoch
-        return is_newest and known.link == Link.ATTACHED
+        return record.channel is None and is_newest and known.link == Link.ATTACHED
 
     def _publish(self, records: Sequence[Record]) -> Iterator[int]:
         """Publish the contacts of up to `HOSTS_PER_ENTRY` records."""

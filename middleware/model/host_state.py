@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from roamcast.middleware.model.contact import NO_CONTACT, Contact
 from roamcast.middleware.model.rows import MessageId, Vector, entry
 
 _OWNS_ALL: Vector = ()
@@ -82,6 +81,42 @@ class Contender(NamedTuple):
     incarnation: int
     is_guessed: bool
     """True if the order is not the one that the enrolling station has assigned."""
+
+
+class Link(IntEnum):
+    """The state of a host's session. The values are part of the store and station link formats."""
+
+    UNKNOWN = 0
+    ATTACHED = 1
+    DETACHED = 2
+    INTERRUPTED = 3  # the station stopped during the session, so the host may have been heard after `heard_at`
+
+
+class Contact(NamedTuple):
+    """What the station of a session knew at `noted_at`. Times are UTC microseconds."""
+
+    epoch: int = 0
+    link: int = Link.UNKNOWN
+    noted_at: int = 0
+    heard_at: int = 0
+    """The time of the host's last frame; 0 if it is unknown."""
+    sent: Vector = ()
+    """Entries that have been sent to the host, if they were meant for it. Those below its floor may be left out."""
+
+    def pack(self) -> tuple[int, ...]:
+        """Return the fields as one list of integers, which is empty if nothing is known."""
+        return (*self[:4], *self.sent) if self.link else ()
+
+    @classmethod
+    def unpack(cls, integers: Sequence[int]) -> Contact:
+        """Decode the result of `pack`. Raises ValueError if it is too short."""
+        if not integers:
+            return NO_CONTACT
+        epoch, link, noted_at, heard_at, *sent = integers
+        return cls(epoch, link, noted_at, heard_at, tuple(sent))
+
+
+NO_CONTACT = Contact()
 
 
 @dataclass(slots=True)  # never changed, but freezing slows its construction

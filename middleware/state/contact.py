@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from roamcast.middleware.model.contact import NO_CONTACT, Contact, Link
-from roamcast.middleware.model.host_state import HostProgress, HostState
+from roamcast.middleware.model.host_state import NO_CONTACT, Contact, HostProgress, HostState, Link
 from roamcast.middleware.model.rows import Row, Vector, covers, raised
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from roamcast.middleware.custody.waiting import is_waiting
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.model.contact import Contact, Link
+from roamcast.middleware.model.host_state import Contact, Link
 from roamcast.middleware.model.rows import TOPIC_KINDS, HostId, Kind, Row, SpoolItem, Vector, merged, raised
 from roamcast.middleware.state.contact import contact_of, newest
 from roamcast.middleware.state.record import Record
@@ -49,7 +49,7 @@ class Listing:
     counts_all: bool
     """Whether the search goes on behind a full page."""
     messages: list[WaitingMessage] = field(default_factory=list)
-    count: int = 0
+    waiting: int = 0
     """The waiting messages found so far, including those behind the page."""
     examined_to: int = 0
     listed_to: int = 0
@@ -132,14 +132,14 @@ class HostReport:
                 listing.listed_to = position
                 if is_waiting(holder, self.wall) and (row := self._row_of(holder)) is not None:
                     listing.messages.append(self._describe(row, listing.sent))
-                    listing.count += 1
+                    listing.waiting += 1
             else:
-                listing.count += is_waiting(holder, self.wall)
-        listing.is_done = len(found) < step or (listing.count > listing.limit and not listing.counts_all)
+                listing.waiting += is_waiting(holder, self.wall)
+        listing.is_done = len(found) < step or (listing.waiting > listing.limit and not listing.counts_all)
 
     def continuation(self, listing: Listing) -> Vector | None:
         """Return the `after` of the next page, which is valid at every station; None if no message follows."""
-        if listing.is_done and listing.count <= listing.limit:
+        if listing.is_done and listing.waiting <= listing.limit:
             return None
         return merged(listing.record.stream.base, self.station.table.vector_at(listing.listed_to)) or (0,)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost, place_in_list
@@ -16,7 +16,6 @@ from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_crede
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.admin.host_list import read_host_list
-from roamcast.mss_station.admin.host_status import HostStatus, read_host_status
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -27,6 +26,9 @@ from roamcast.mss_station.errors import NameTaken, NotNow, OutcomeUnknown, Schem
 from roamcast.mss_station.requests.answers import PAGE_DEFAULT, check_answer
 from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
+
+if TYPE_CHECKING:
+    from roamcast.mss_station.admin.host_status import HostStatus
 
 PathLike = str | os.PathLike[str]
 
@@ -186,6 +188,8 @@ class Hosts:
             ControlError: The station is stopped or does not answer.
             NotNow: The station's store is closed. Ask another.
         """
+        from roamcast.mss_station.admin.host_status import read_host_status  # no short command needs it
+
         request = {"command": "hosts status", "host": name, "after": after, "limit": limit}
         return read_host_status(look_up(self._path, lambda: check_answer(ask(self._path, request)))["host"])
 

@@ -95,7 +95,8 @@ def _messages_table(messages: list[Json]) -> str:
 
 def format_age(seconds: float) -> str:
     """Format a duration with its two largest units, as in "3 h 12 min"."""
-    left, parts = int(seconds), []
+    left = int(seconds)
+    parts: list[tuple[int, str]] = []
     for size, unit in _UNITS:
         if parts or left >= size:
             parts.append((left // size, unit))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from roamcast.middleware.model.contact import Link
+from roamcast.middleware.model.host_state import Link
 from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.host_report import HostReport, WaitingMessage
@@ -72,7 +72,7 @@ class HostStatusRequests:
         following = report.continuation(listing)
         result = {
             **self._whereabouts(host, report),
-            "waiting": listing.count if listing.counts_all else None,
+            "waiting": listing.waiting if listing.counts_all else None,
             "waiting_is_partial": listing.counts_all and not listing.is_done,
             "messages": [_message(message, report.wall) for message in listing.messages],
             "next": None if following is None else "-".join(map(str, following)),
@@ -83,7 +83,8 @@ class HostStatusRequests:
         engine, core = self._engine, self._engine.core
         slot, contact = report.contact()
         ended = {station.slot: station for station in self._registry.ended()}
-        ids = {station.slot: station.id for station in (*ended.values(), *self._registry.stations())}
+        ids = {station.slot: station.id for station in self._registry.stations()}
+        ids |= {station.slot: station.id for station in ended.values()}
         ids[self._own.slot] = self._own.id
         station_state = ended[slot].state if slot in ended else "up" if engine.is_reachable(slot) else "unreachable"
         link = Link(contact.link).name.lower() if report.has_attached else "never"

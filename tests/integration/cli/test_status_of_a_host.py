@@ -158,7 +158,7 @@ def test_a_long_list_is_paged_completely():
     with LocalGroup(1, hosts=["bob"]) as group:
         office = group.agent("office")
         for _ in range(20):
-            receipts = [office.send("bob", b"") for _ in range(500)]
+            receipts = office.send_many("bob", [b""] * 500)
             assert receipts[-1].wait(TIMEOUT_S) == "stored"
         page = group.admin.hosts.status("bob", limit=1_000)
         assert page.waiting == 10_000 or page.waiting_is_partial

@@ -129,6 +129,23 @@ def test_a_survey_reads_a_limited_part_of_many_expired_messages_and_the_next_goe
     assert ages(net, 3) == (300, 0)
 
 
+def test_the_cost_of_a_survey_does_not_grow_with_the_sleeping_hosts(make_net):
+    def steps(size):
+        net = make_net(1)
+        writer, *asleep = [net.enrol(f"h{number}") for number in range(size)]
+        writer.arrive(1)
+        for host in asleep:
+            writer.send(b"waits", host.name)
+        net.run(100 * SECOND)
+        assert ages(net, 1) == (100, 0)
+        net.now += waiting.SURVEY_INTERVAL
+        costs = []
+        net.tick(1, lambda core: costs.extend(core.retention.waiting.run()))
+        return sum(costs)
+
+    assert 0 < steps(200) == steps(20)
+
+
 def samples(histogram):
     """Return the counts by the upper bound of their bucket, in seconds."""
     return {bound / SECOND: count for bound, count in zip(BOUNDS, histogram.counts, strict=False) if count}

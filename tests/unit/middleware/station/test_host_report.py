@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from roamcast.middleware.model.contact import NO_CONTACT, Contact, Link
 from roamcast.middleware.model.host_frames import Data, Leave
 from roamcast.middleware.model.host_state import (
+    NO_CONTACT,
+    Contact,
     HostProgress,
     HostState,
+    Link,
     pack_progress,
     pack_state,
     unpack_progress,
@@ -201,7 +203,7 @@ def test_all_kinds_of_message_are_listed_but_no_expired_one_and_no_subscription(
         for slot in net.slots:
             listing, after = page(net, slot, a)
             assert [message[:3] for message in listing.messages] == expected
-            assert (listing.count, after) == (4, None)
+            assert (listing.waiting, after) == (4, None)
         net.run(30 * SECOND)
 
 
@@ -220,7 +222,7 @@ def test_pages_from_stations_with_different_orders_list_each_message_once(net, h
     keys, after, turn = [], (), 0
     while after is not None:
         listing, after = page(net, 2 + turn % 2, a, after, limit=7)
-        assert turn or listing.count == 60
+        assert turn or listing.waiting == 60
         keys += [message.key for message in listing.messages]
         turn += 1
     assert sorted(keys) == sorted(orders[0]) and turn == 9
@@ -236,7 +238,7 @@ def test_a_step_of_a_long_list_is_bounded(net, hosts, monkeypatch):
     listing, counts = queries.begin_listing((), 5), [0]
     while not listing.is_done:
         queries.advance(listing)
-        counts.append(listing.count)
+        counts.append(listing.waiting)
     assert counts[-1] == 400 and len(counts) > 19 and len(listing.messages) == 5
     later = queries.begin_listing(queries.continuation(listing), 5)
     queries.advance(later)
