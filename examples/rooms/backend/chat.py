@@ -21,6 +21,9 @@ ROOMS_MAX = 50
 PAGE_LINES = 50
 PAGE_BYTES = 32_000
 
+# One device is enough for a line's second tick, and each outcome costs a transaction. So only this many are asked.
+WITNESSES_MAX = 10
+
 # Each request adds to its account's debt, and so does each message that it makes the backend send. The debt shrinks as
 # time passes, and an account that owes more than `DEBT_MAX` is refused. That allows five lines a second in a small
 # room, and one every five seconds to 500 devices, after a burst.
@@ -49,10 +52,10 @@ class Request:
     """The key of the device's message, or None if that was live."""
     time: datetime
 
-    def answer(self, hosts: list[str], event: dict[str, object]) -> None:
-        """Send an event to devices, at the expense of the account."""
+    def answer(self, hosts: list[str], event: dict[str, object], confirm: bool = False) -> None:
+        """Send an event to devices, at the expense of the account. With `confirm`, each message gets an outcome."""
         body = encode(event)
-        send(self.db, body, to=hosts, in_reply_to=self.key)
+        send(self.db, body, to=hosts, in_reply_to=self.key, confirm=confirm)
         spend(self.db, self.account, len(hosts) * (1 + len(body) // 1000) * KILOBYTE_COST)
 
 
@@ -90,7 +93,28 @@ def say(request: Request, room: str, text: str) -> None:
         "INSERT INTO chat.lines (room, author, text, request, time) VALUES (%s, %s, %s, %s, %s)",
         [room, request.account, text, request.key, request.time],
     )
-    request.answer(hosts_in(db, room), {"type": "lines", "room": room, "lines": newest_lines(db, room, 1)})
+    event: dict[str, object] = {"type": "lines", "room": room, "lines": newest_lines(request, room, 1)}
+    witnesses = witnesses_in(db, room, request.account)
+    request.answer(witnesses, event, confirm=True)
+    request.answer([host for host in hosts_in(db, room) if host not in witnesses], event)
+
+
+def mark_delivered(db: Connection[Any], host: str, room: str, ids: list[int]) -> None:
+    """Note that a device has these lines, and send the new ticks to their authors, without naming the device."""
+    query = "SELECT account FROM chat.members JOIN chat.devices USING (account) WHERE room = %s AND host = %s"
+    if (member := db.execute(query, [room, host]).fetchone()) is None:
+        return  # its user has left the room, or has deleted the account
+    lock(db, room)
+    # Only the deletion of its author can have locked a line, and waiting for that could end in a deadlock.
+    query = """
+        WITH marked AS (
+            UPDATE chat.lines SET is_delivered = true WHERE id IN (
+                SELECT id FROM chat.lines WHERE id = ANY (%s) AND author <> %s AND NOT is_delivered
+                FOR NO KEY UPDATE SKIP LOCKED)
+            RETURNING id, room, author AS account)
+        SELECT account, array_agg(id) FROM marked JOIN chat.members USING (room, account) GROUP BY account"""
+    for author, marked in db.execute(query, [ids, member[0]]).fetchall():
+        send(db, encode({"type": "delivered", "room": room, "ids": marked}), to=hosts_of(db, author))
 
 
 def show_typing(request: Request, room: str) -> None:
@@ -109,10 +133,10 @@ def show_typing(request: Request, room: str) -> None:
 def history(request: Request, room: str, before: int | None) -> None:
     """Send one page of a room's lines, as one message. It repeats the line `before`, whose predecessor may be gone."""
     enter(request, room)
-    lines = newest_lines(request.db, room, PAGE_LINES + 1, before)
+    lines = newest_lines(request, room, PAGE_LINES + 1, before)
     while len(encode(lines)) > PAGE_BYTES and len(lines) > 2:
         lines = lines[: (len(lines) + 1) // 2]
-    request.answer([request.host], {"type": "lines", "room": room, "lines": lines})
+    request.answer([request.host], {"type": "lines", "room": room, "lines": lines}, confirm=True)
 
 
 def join(request: Request, room: str) -> None:
@@ -189,14 +213,16 @@ def enter(request: Request, room: str) -> None:
     lock(request.db, room)
 
 
-def newest_lines(db: Connection[Any], room: str, count: int, last: int | None = None) -> list[dict[str, Any]]:
+def newest_lines(request: Request, room: str, count: int, last: int | None = None) -> list[dict[str, Any]]:
     """Return lines up to `last`, newest first. Each names the one before it, so a device can tell what it lacks."""
     query = """
         SELECT line.id, line.author, name, text, request, date_part('epoch', time) * 1000 AS time,
-            (SELECT max(id) FROM chat.lines WHERE room = line.room AND id < line.id) AS previous
+            (SELECT max(id) FROM chat.lines WHERE room = line.room AND id < line.id) AS previous,
+            is_delivered AND author = %s AS delivered  -- only its author learns that
         FROM chat.lines AS line LEFT JOIN chat.accounts ON accounts.id = line.author
         WHERE room = %s AND line.id <= %s ORDER BY line.id DESC LIMIT %s"""
-    return db.cursor(row_factory=dict_row).execute(query, [room, last or 2**63 - 1, count]).fetchall()
+    cursor = request.db.cursor(row_factory=dict_row)
+    return cursor.execute(query, [request.account, room, last or 2**63 - 1, count]).fetchall()
 
 
 def rooms_of(db: Connection[Any], account: str) -> list[str]:
@@ -214,3 +240,11 @@ def hosts_in(db: Connection[Any], room: str) -> list[str]:
     """Return the hosts of the devices of a room's members."""
     query = "SELECT host FROM chat.members JOIN chat.devices USING (account) WHERE room = %s AND is_reachable"
     return [host for (host,) in db.execute(query, [room])]
+
+
+def witnesses_in(db: Connection[Any], room: str, author: str) -> list[str]:
+    """Return the hosts of the other members' devices that were used last, and so are likely to get a line first."""
+    query = """
+        SELECT host FROM chat.members JOIN chat.devices USING (account)
+        WHERE room = %s AND is_reachable AND account <> %s ORDER BY seen_at DESC LIMIT %s"""
+    return [host for (host,) in db.execute(query, [room, author, WITNESSES_MAX])]

@@ -57,5 +57,7 @@ CREATE TABLE IF NOT EXISTS chat.lines (
     request text,  -- the key of the message that brought it
     time timestamptz NOT NULL DEFAULT now()
 );
+-- Whether the line has reached a device of a member other than its author.
+ALTER TABLE chat.lines ADD COLUMN IF NOT EXISTS is_delivered boolean NOT NULL DEFAULT false;
 CREATE INDEX IF NOT EXISTS lines_room ON chat.lines (room, id);
 CREATE INDEX IF NOT EXISTS lines_author ON chat.lines (author);

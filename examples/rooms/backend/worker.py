@@ -1,5 +1,6 @@
 """Handle the devices' requests. Run as many workers as you need; any of them may be killed at any moment."""
 
+import json
 import logging
 import os
 import signal
@@ -8,7 +9,7 @@ from typing import Any
 import chat
 from psycopg import Connection
 
-from roamcast.mss_station.backend.bridge import InboxRow, Worker, send
+from roamcast.mss_station.backend.bridge import InboxRow, OutcomeRow, Worker, send
 
 
 def handle(db: Connection[Any], row: InboxRow) -> None:
@@ -43,6 +44,13 @@ def handle(db: Connection[Any], row: InboxRow) -> None:
             send(db, chat.encode({"type": "refused", "request": row.key, "reason": str(refusal)}), to=row.sender)
 
 
+def handle_outcome(db: Connection[Any], row: OutcomeRow) -> None:
+    """Handle the outcome of a message with lines. Its body is the backend's own, so no device can choose them."""
+    if row.outcome == "delivered":
+        event = json.loads(row.body)
+        chat.mark_delivered(db, row.recipient, event["room"], [line["id"] for line in event["lines"]])
+
+
 def account_of(db: Connection[Any], host: str) -> str | None:
     """Lock and return the account of a host. The stations vouch for the sender, so a request cannot claim another."""
     query = "SELECT id FROM chat.accounts WHERE id = (SELECT account FROM chat.devices WHERE host = %s) FOR UPDATE"
@@ -65,7 +73,7 @@ def mark_reachable(request: chat.Request, login: str | None) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig()
-    worker = Worker(os.environ["ROAMCAST_DATABASE"], handle, fair=True)
+    worker = Worker(os.environ["ROAMCAST_DATABASE"], handle, on_outcome=handle_outcome, fair=True)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: worker.stop())
     worker.run()

@@ -18,9 +18,22 @@ export function SavedLine({ line, before, isOwn }: { line: Line; before: Line | 
       <li className={isOwn ? "line own" : "line"}>
         {!isOwn && line.author !== before?.author && <b dir="auto">{line.name}</b>}
         <p dir="auto">{line.text}</p>
-        <small>{TIME.format(line.time)}</small>
+        <small>
+          {TIME.format(line.time)}
+          {isOwn && <Ticks isDelivered={!!line.delivered} />}
+        </small>
       </li>
     </>
+  );
+}
+
+/** One tick says that the backend has the line, and two that a device of another member has it. */
+function Ticks({ isDelivered }: { isDelivered: boolean }) {
+  return (
+    <svg className={isDelivered ? "ticks delivered" : "ticks"} viewBox="0 0 18 12" role="img">
+      <title>{isDelivered ? "Delivered" : "Sent"}</title>
+      <path d={isDelivered ? "M1 7l3 3 8-8M9 10l8-8" : "M3 7l3 3 8-8"} />
+    </svg>
   );
 }
 

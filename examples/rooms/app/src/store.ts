@@ -13,6 +13,8 @@ export interface Line {
   time: number;
   /** The key of the message in which its author has sent it. */
   request: string | null;
+  /** Whether it has reached a device of another member. Only its author learns that. */
+  delivered?: boolean | null;
 }
 
 export interface Refusal {
@@ -23,6 +25,7 @@ export interface Refusal {
 type Update =
   | { type: "rooms"; rooms: string[] }
   | { type: "lines"; room: string; lines: Line[] }
+  | { type: "delivered"; room: string; ids: number[] }
   | { type: "forget"; room: string | null }
   | { type: "account-deleted"; room: string; user: string }
   | ({ type: "refused" } & Refusal);
@@ -32,6 +35,7 @@ export async function save(login: string, events: readonly ClientEvent[], signal
   const updates = events.map(updateOf);
   await write(signal, (store) => updates.flatMap((update) => apply(store, login, update)));
   for (const update of updates) if (update?.type === "account-deleted") await deleteLines(login, update, signal);
+  await markDelivered(login, updates, signal);
 }
 
 export function erase(login: string) {
@@ -111,6 +115,16 @@ async function deleteLines(login: string, { room, user }: { room: string; user: 
       return store.delete(key);
     });
   });
+}
+
+/** Give lines their second tick. A line that the copy lacks has its tick when it comes as history. */
+async function markDelivered(login: string, updates: (Update | null)[], signal: AbortSignal) {
+  const keys = updates.flatMap((update) =>
+    update?.type === "delivered" ? update.ids.map((id) => [login, "line", update.room, -id]) : [],
+  );
+  if (!keys.length) return;
+  const lines: (Line | undefined)[] = await read((store) => Promise.all(keys.map((key) => store.get(key))));
+  await write(signal, (store) => lines.map((line, at) => line && store.put({ ...line, delivered: true }, keys[at])));
 }
 
 function startingWith(...prefix: string[]) {
