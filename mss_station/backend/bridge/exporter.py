@@ -130,11 +130,14 @@ class Exporter(Collector):
         yield live
 
     def _read_tables(self) -> tuple[float, ...]:
-        query = self._database.sql("SELECT " + ", ".join(column for _, column in TABLE_GAUGES.values()))
+        """Return the first values of `TABLE_GAUGES`. A standby of an earlier release's bridge finds no `outcomes`."""
+        sql, columns = self._database.sql, [column for _, column in TABLE_GAUGES.values()]
         try:
             with self._reading, self._database.connect("bridge metrics") as connection, connection.transaction():
                 connection.execute("SET LOCAL statement_timeout = '3s'; SET LOCAL jit = off")
                 connection.execute("SET LOCAL enable_seqscan = off; SET LOCAL enable_mergejoin = off")
-                return connection.execute(query).fetchone() or ()
+                if connection.execute(sql("SELECT to_regclass('roamcast.outcomes')")).fetchone() == (None,):
+                    columns = [column for column in columns if "roamcast.outcomes" not in column]
+                return connection.execute(sql(f"SELECT {', '.join(columns)}")).fetchone() or ()
         except psycopg.Error:  # the bridge's own connection logs the cause
             return ()

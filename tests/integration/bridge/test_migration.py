@@ -10,6 +10,8 @@ import pytest
 from examples.support.postgres import PASSWORD
 from roamcast.mss_station.backend.bridge import bulk_index, schema, send
 from roamcast.mss_station.backend.bridge.database import Database, Unusable
+from roamcast.mss_station.backend.bridge.exporter import Exporter
+from roamcast.mss_station.backend.bridge.progress import Progress
 from tests.integration.bridge.releases import HOST, load, migrate, revision
 from tests.integration.bridge.tables import Tables
 from tests.support.tools import run_tool
@@ -91,3 +93,10 @@ def test_a_migration_keeps_what_an_operator_has_revoked(database):
         for function in ("acquit(bigint)", "erase(text, text[])"):
             query = "SELECT has_function_privilege('public', %s, 'EXECUTE')"
             assert db.execute(query, [f"roamcast.{function}"]).fetchone() == (False,)
+
+
+def test_a_bridge_that_stands_by_for_the_migration_reports_the_tables(database):
+    load(database, "0.6.0")
+    lines = Exporter(Database(database), Progress()).get("/metrics").body.decode().splitlines()
+    assert {"roamcast_bridge_database_up 1.0", "roamcast_bridge_outbox_oldest_seconds 0.0"} <= set(lines)
+    assert not [line for line in lines if "outcomes_open" in line]
