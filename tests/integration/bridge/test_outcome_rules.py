@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from roamcast.mss_station.backend.bridge import outcomes, pruning
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.progress import Options, Progress
 from tests.integration.bridge.reporting import Reporting, report
+from tests.support.waiting import until
 
 READ = """
 SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE relname IN ('outbox', 'outcomes')
@@ -25,9 +27,9 @@ def reporting(tables, monkeypatch):
     return Reporting(tables)
 
 
-def prune(tables, keep_s=0, **limits):
+def prune(tables, keep_s=0, bookmark=None, **limits):
     options = Options(Path(), None, Database(tables.url), (), keep_s, False, False, **limits)
-    pruning.prune("outbox", options, Progress())
+    pruning.prune("outbox", options, Progress(), bookmark)
     return [id for (id,) in tables.all("SELECT id FROM roamcast.outbox ORDER BY id")]
 
 
@@ -167,3 +169,47 @@ def test_the_work_on_one_outcome_does_not_grow_with_the_tables(tables, reporting
         [(before,)] = tables.all(READ)
         tables.db.execute("SELECT roamcast.fail_outcome(id, 'no') FROM roamcast.claim_outcomes(1)")
         assert 0 < tables.all(READ)[0][0] - before < 20
+
+
+def keep_unclaimed(tables, count):
+    """Add rows whose outcomes have waited for two days."""
+    tables.db.execute(
+        "INSERT INTO roamcast.outbox (confirm, state, outcome, done_at) "
+        "SELECT true, 'stored', 'delivered', now() - interval '2 days' FROM generate_series(1, %s)",
+        [count],
+    )
+    tables.db.execute("INSERT INTO roamcast.outcomes SELECT id, 'waiting', done_at FROM roamcast.outbox")
+
+
+def lookups_of_outcomes(tables):
+    """Return the rows of `outcomes` that were read, once the other sessions have ended and so reported theirs."""
+    pruners = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '%pruning'"
+    until(lambda: not tables.all(pruners), "the pruning's session has ended")
+    return tables.all("SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'outcomes'")[0][0]
+
+
+def test_a_pass_reads_the_unclaimed_rows_once_however_many_batches_follow_them(tables):
+    keep_unclaimed(tables, 500)
+    added = """
+    INSERT INTO roamcast.outbox (state, done_at)
+    SELECT 'stored', now() - interval '1 day' + n * interval '1 ms' FROM generate_series(1, %s) AS n
+    """
+    tables.db.execute(added, [8 * pruning.ROWS])
+    tables.db.execute("ANALYZE")
+    before = lookups_of_outcomes(tables)
+    assert len(prune(tables, 3_600)) == 500
+    assert lookups_of_outcomes(tables) - before < 5 * 500
+
+
+def test_only_a_full_pass_reads_the_unclaimed_rows(tables, monkeypatch):
+    monkeypatch.setattr(pruning, "PAUSE_S_PER_OUTCOME", 60)
+    keep_unclaimed(tables, 500)
+    bookmark = pruning.Bookmark()
+    assert len(prune(tables, bookmark=bookmark)) == 500
+    tables.db.execute("INSERT INTO roamcast.outbox (state, done_at) VALUES ('stored', now())")
+    before = lookups_of_outcomes(tables)
+    assert len(prune(tables, bookmark=bookmark, finished_bytes_max=1 << 20, keep_unclaimed_s=0)) == 500
+    assert lookups_of_outcomes(tables) == before
+    bookmark.full_pass_at = 0
+    assert prune(tables, bookmark=bookmark, keep_unclaimed_s=0) == []
+    assert bookmark.full_pass_at <= time.monotonic()
