@@ -36,7 +36,7 @@ from roamcast.middleware.model.writes import Write
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.store import StationIdentity, Store
 from roamcast.transport.wire.host import encode_down, encode_up
-from roamcast.transport.wire.host_fast import decode_up, encode_item, encode_msg
+from roamcast.transport.wire.host_fast import decode_item, decode_up, encode_item, encode_msg
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 WALL = 1_800_000_000 * SECOND
@@ -54,7 +54,12 @@ class CoreStation:
         self.slot = slot
         self.store = world.open_store(slot)
         self.core = StationCore(
-            slot=slot, founders=world.slots, settings=world.settings, image=self.store.load(), encode_item=encode_item
+            slot=slot,
+            founders=world.slots,
+            settings=world.settings,
+            image=self.store.load(),
+            encode_item=encode_item,
+            decode_item=decode_item,
         )
         self.inbox: list[tuple[int, bytes]] = []
         self.inputs: list[tuple[int, int, bytes]] = []

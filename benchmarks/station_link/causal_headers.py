@@ -26,7 +26,7 @@ from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.middleware.simulator.engine.links import on_the_wire
 from roamcast.middleware.station.core import StationCore
 from roamcast.transport.wire.fields import SHORT_ROW_ELEMENTS
-from roamcast.transport.wire.host_fast import encode_item
+from roamcast.transport.wire.host_fast import decode_item, encode_item
 from roamcast.transport.wire.peer import decode_peer, encode_peer
 
 STATIONS = (2, 8, 20, 50, 100)
@@ -93,7 +93,12 @@ class CoreGroup:
                 hlc=WALL,
             )
             self._cores[slot] = StationCore(
-                slot=slot, founders=self.slots, settings=settings, image=image, encode_item=encode_item
+                slot=slot,
+                founders=self.slots,
+                settings=settings,
+                image=image,
+                encode_item=encode_item,
+                decode_item=decode_item,
             )
         self._tick({slot: self._link_and_enrol(slot) for slot in self.slots})
         self._tick(

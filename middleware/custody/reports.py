@@ -61,8 +61,8 @@ class Reports:
         self._turns: deque[int] = deque()
         """The keys of `_scans`."""
         self._due: int | None = None
-        self._numbers: dict[tuple[HostId, Outcome], list[int]] = {}
-        """The sequence numbers for this tick's reports, by sender and outcome."""
+        self._numbers: dict[tuple[HostId, Outcome, int], list[int]] = {}
+        """The sequence numbers for this tick's reports, by sender, outcome and tag."""
 
     # ---- stating outcomes ----
 
@@ -165,7 +165,8 @@ class Reports:
             if is_due and not has_expired(duplicates.earliest_expiry(row), scan.expired_by):
                 # A station that has refused a duplicate of the message leaves it out of the host's stream.
                 outcome = Outcome.UNKNOWN if duplicates and duplicates.was_refused(row) else scan.outcome
-                self._numbers.setdefault((HostId(row.host, row.incarnation), outcome), []).append(row.number)
+                report = HostId(row.host, row.incarnation), outcome, row.timestamp
+                self._numbers.setdefault(report, []).append(row.number)
             if count == limit:
                 break
         return count
@@ -191,9 +192,9 @@ class Reports:
     def _write_reports(self) -> None:
         station = self.station
         reports, self._numbers = self._numbers, {}
-        for (sender, outcome), numbers in reports.items():
+        for (sender, outcome, tag), numbers in reports.items():
             if sender.number in station.hosts and not station.has_left(sender.number):
                 n = station.table.origins[station.own].stored + 1
                 station.log(REPORTED, station.own, n, *sender, list(Outcome).index(outcome), numbers)
-                body = Report(outcome, sender.incarnation & 0xFFFFFFFF, tuple(numbers)).pack()
+                body = Report(outcome, sender.incarnation & 0xFFFFFFFF, tuple(numbers), tag).pack()
                 station.write_row(Kind.REPORT, 0, 0, addressee=sender.number, body=body)

@@ -54,7 +54,6 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.payloads import MARKER, body_of, counted_size
 from roamcast.middleware.model.rows import (
-    ASKS,
     CLOCK_MAX,
     FAMILIES_FROM,
     MESSAGE_KINDS,
@@ -140,9 +139,9 @@ class Uplink:
         live: Live,
         quotas: Quotas,
         isolation: Isolation,
-        without_request: Callable[[bytes], bytes],
+        split_request: Callable[[bytes], tuple[bytes, int]],
     ) -> None:
-        self._without_request = without_request
+        self._split_request = split_request
         self.station = station
         self._isolation = isolation
         self.live = live
@@ -521,7 +520,7 @@ class Uplink:
 
     def _asks(self, payload: bytes) -> bool:
         """Return whether a message asks for an arrival report."""
-        return self._without_request(payload) is not payload
+        return self._split_request(payload)[1] > 0
 
     def _with_request(self, host: int, content: _Content, needs_check: bool) -> _Content:
         """Return the `content` of a message that asks for an arrival report, or a refusal if it may not ask."""
@@ -568,9 +567,8 @@ class Uplink:
             # Another station may accept this message with its timestamp, which must not outrank those of successors.
             station.merge_clock(timestamp)
         if kind not in TOPIC_KINDS:
-            timestamp = 0
-            if body.startswith(MARKER) and (plain := self._without_request(body)) is not body:
-                body, timestamp = plain, ASKS  # a recipient that passed the header on would ask without knowing it
+            # A recipient that got the header and passed it on would ask for a report without knowing it.
+            body, timestamp = self._split_request(body) if body.startswith(MARKER) else (body, 0)
         row = station.write_row(
             kind,
             *session.host_id,

@@ -5,11 +5,17 @@ from __future__ import annotations
 import json
 from enum import StrEnum
 from typing import Final, NamedTuple
+from zlib import crc32
 
 ASKING_HEADER: Final = "roamcast-arrival"
-"""A direct message with this header asks for a report, whatever the value. Its recipient does not get the header."""
+"""A direct message with this header asks for a report. Its recipient does not get the header."""
 REPORTER: Final = "$arrival"
 """A report is a direct message from this name, which no host can have."""
+
+
+def tag_of(value: str) -> int:
+    """Return the `Report.tag` of the messages whose `ASKING_HEADER` has this value. It is never 0."""
+    return crc32(value.encode()) + 1
 
 
 class Outcome(StrEnum):
@@ -32,6 +38,8 @@ class Report(NamedTuple):
     """As in the keys of the messages."""
     numbers: tuple[int, ...]
     """Their sequence numbers."""
+    tag: int
+    """A sender whose state may be restored varies this, to tell its messages from others that had the same numbers."""
 
     def pack(self) -> bytes:
         """Return the body of the direct message."""
@@ -40,5 +48,5 @@ class Report(NamedTuple):
     @classmethod
     def unpack(cls, body: bytes) -> Report:
         """Decode the body of a direct message from `REPORTER`."""
-        outcome, incarnation32, numbers = json.loads(body)
-        return cls(Outcome(outcome), incarnation32, tuple(numbers))
+        outcome, incarnation32, numbers, tag = json.loads(body)
+        return cls(Outcome(outcome), incarnation32, tuple(numbers), tag)

@@ -85,9 +85,6 @@ DIRECT_KINDS = frozenset({Kind.MAIL, Kind.REFUSED, Kind.REPORT})
 STATION_KINDS = CONTROL_KINDS | PRESENCE_KINDS | {Kind.REPORT}
 """The kinds that a station creates itself. Their `number` is not a host's sequence number."""
 
-ASKS = 1
-"""The `Row.timestamp` of a direct message that asks for an arrival report. That of any other is 0."""
-
 PRESENCE_PREFIX = "$presence/"
 """The name of a host's presence topic is this, followed by the host's name."""
 PRESENCE = 1 << 62
@@ -174,7 +171,7 @@ class Row:
     """The delta-encoded timestamps of an entry in transit; None in the message table."""
     timestamp: int = 0
     """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies.
-    For a direct message, see `ASKS`."""
+    For a direct message, the `Report.tag` if it asks for an arrival report, and otherwise 0."""
     expires: int = 0
     """As in `Item`."""
 
@@ -186,7 +183,7 @@ class Row:
     @property
     def asks(self) -> bool:
         """Whether this is a direct message that asks for an arrival report."""
-        return self.timestamp == ASKS and self.kind is Kind.MAIL
+        return self.timestamp > 0 and self.kind is Kind.MAIL
 
     @property
     def id(self) -> MessageId:

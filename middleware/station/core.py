@@ -26,6 +26,7 @@ from roamcast.middleware.custody.handoff import Handoff
 from roamcast.middleware.custody.migration import Migration
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.retention import Retention
+from roamcast.middleware.custody.reuse import ReusedNumbers
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
 from roamcast.middleware.custody.waiting import WaitingSurvey
@@ -93,9 +94,10 @@ class StationCore:
         settings: The initial settings.
         image: The contents of the store. The core takes ownership of it.
         encode_item: The encoder of a message into the payload that hosts receive.
+        decode_item: Its inverse.
         layout: The initial cluster layout.
-        without_request: A function that removes the request for an arrival report from a payload. It returns the very
-            same object if there is none.
+        split_request: A function that returns a payload without its request for an arrival report, and the tag of
+            that request; 0 if it has none.
     """
 
     def __init__(
@@ -106,8 +108,9 @@ class StationCore:
         settings: Settings,
         image: DurableState,
         encode_item: Callable[[Item], bytes],
+        decode_item: Callable[[bytes], Item],
         layout: Layout = FLAT,
-        without_request: Callable[[bytes], bytes] = lambda payload: payload,
+        split_request: Callable[[bytes], tuple[bytes, int]] = lambda payload: (payload, 0),
     ) -> None:
         station = StationState(slot, founders, settings, image, encode_item, self._on_own_row, layout)
         self.station = station
@@ -137,18 +140,19 @@ class StationCore:
             self.live,
             self.quotas,
             self.failover.isolation,
-            without_request,
+            split_request,
         )
         self.progress = ProgressPublisher(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
         waiting = WaitingSurvey(station, self.downlink, self.progress)
+        reuse = ReusedNumbers(station, decode_item)
         self.retention = Retention(
-            station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas, waiting
+            station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas, waiting, reuse
         )
         self.drain = Drain(station, self.sessions, self.admission)
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
-        self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control)
+        self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control, reuse)
         caches = (self.expiry, self.presence, self.quotas)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
         self._absences = Absences(station, self.places)

@@ -13,6 +13,7 @@ delivers them once the part has returned. Methods named `placed` tell a part tha
 from __future__ import annotations
 
 from roamcast.middleware.custody.admission import Admission
+from roamcast.middleware.custody.reuse import ReusedNumbers
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.uplink import Uplink
 from roamcast.middleware.delivery.retained import has_refusal
@@ -39,7 +40,13 @@ class Delivery:
     """The step that takes causally ready entries from the message table and applies them to the other parts."""
 
     def __init__(
-        self, station: StationState, sessions: Sessions, admission: Admission, uplink: Uplink, control: ControlEntries
+        self,
+        station: StationState,
+        sessions: Sessions,
+        admission: Admission,
+        uplink: Uplink,
+        control: ControlEntries,
+        reuse: ReusedNumbers,
     ) -> None:
         self.station = station
         self._sessions = sessions
@@ -50,6 +57,7 @@ class Delivery:
         self._admission = admission
         self._uplink = uplink
         self._control = control
+        self._reuse = reuse
 
     def run_and_admit(self) -> None:
         """Deliver this station's entries, and admit the hosts that waited for them, which may write further ones."""
@@ -151,6 +159,7 @@ class Delivery:
         audience = NOBODY if is_refused else audience_of(row)
         duplicate = Duplicate(row.slot, row.n, place.position, *host_id, row.number, audience)
         station.duplicates.add(duplicate)
+        self._reuse.unchecked.append(row.id)
         if row.expires and row.asks:
             station.duplicates.expiries[row.id] = row.expires
         log_order(station, row)

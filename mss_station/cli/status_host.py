@@ -77,6 +77,8 @@ def _waiting_lines(host: Json) -> Iterator[str]:
         yield f"waiting: {'at least ' * host['waiting_is_partial']}{counted(count, 'message')}{first}"
     if messages and host["known_age_s"] is not None and not host["is_first_hand"]:
         yield f"{host['station']} last reported what it had sent {format_age(host['known_age_s'])} ago"
+        if host["session"] == "attached" and host["station_state"] == "up":
+            yield f"it may have sent later messages too; ask {host['station']} itself to know"
 
 
 def _messages_table(messages: list[Json]) -> str:

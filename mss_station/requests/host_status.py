@@ -52,7 +52,7 @@ class HostStatusRequests:
         name = str(request["host"])
         if (host := self._registry.named(name)) is None:
             if self._registry.is_revoked(name):
-                raise HostRevoked(f"host {name!r} was revoked; `mss-station hosts list` shows the hosts")
+                raise HostRevoked(f"host {name!r} was revoked, so no messages are kept for it; enrol a new host")
             raise NotFound(f"host {name!r} is not enrolled; `mss-station hosts list` shows the hosts")
         self._scans.add(client, on_one_core(self._engine, self._search(client, host, after, limit, answer)))
 

@@ -24,8 +24,8 @@ from roamcast.mss_station.store import Durability, StationIdentity, Store, TailW
 from roamcast.mss_station.system.clock import Clock
 from roamcast.mss_station.system.files import StationConfig, StationInfo, read_signing_key, read_station
 from roamcast.mss_station.system.metrics import Metrics
-from roamcast.transport.wire.host_fast import encode_item
-from roamcast.transport.wire.properties import without_request
+from roamcast.transport.wire.host_fast import decode_item, encode_item
+from roamcast.transport.wire.properties import split_request
 
 
 class LocalConfig:
@@ -127,7 +127,8 @@ def make_core(registry: Directory, slot: int, image: DurableState) -> StationCor
         settings=registry.settings(),
         image=image,
         encode_item=encode_item,
-        without_request=without_request,
+        decode_item=decode_item,
+        split_request=split_request,
     )
     core.begin_run(new_run_id())
     return core

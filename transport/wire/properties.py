@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Any
 
 from roamcast.middleware.model import payloads
-from roamcast.middleware.model.reports import ASKING_HEADER
+from roamcast.middleware.model.reports import ASKING_HEADER, tag_of
 from roamcast.transport import limits
 from roamcast.transport.wire.cbor import NULL, Reader, encode
 from roamcast.transport.wire.schema import NAME, NATURAL, Field, Layout, group, integer, optional
@@ -33,15 +33,15 @@ def decode_properties(encoded: bytes) -> tuple[dict[str, str], MessageKey | None
     return dict(zip(texts[::2], texts[1::2], strict=True)), in_reply_to
 
 
-def without_request(payload: bytes) -> bytes:
-    """Return a payload without the header that asks for an arrival report; `payload` itself if it has none."""
+def split_request(payload: bytes) -> tuple[bytes, int]:
+    """Return a payload without the header that asks for an arrival report, and the request's tag; 0 if it has none."""
     properties, body = payloads.split(payload)
     if ASKING_HEADER.encode() not in properties:
-        return payload
+        return payload, 0
     headers, in_reply_to = decode_properties(properties)
-    if headers.pop(ASKING_HEADER, None) is None:
-        return payload
-    return payloads.join(encode_properties(headers, in_reply_to), body)
+    if (value := headers.pop(ASKING_HEADER, None)) is None:
+        return payload, 0
+    return payloads.join(encode_properties(headers, in_reply_to), body), tag_of(value)
 
 
 def plain_properties(encoded: bytes) -> list[Any]:

@@ -8,6 +8,7 @@ from typing import Any
 
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.host_frames import Msg
+from roamcast.middleware.model.reports import tag_of
 from roamcast.middleware.model.rows import Item, Kind
 
 TRACED_FIELDS = ("epoch", "last", "last_epoch", "cursor", "last_number", "number", "at")
@@ -28,14 +29,15 @@ def decode_item(data: bytes) -> Item:
     return Item(slot, n, sender, incarnation32, number, Kind(kind), body, *more)
 
 
-def with_request(body: bytes) -> bytes:
+def with_request(body: bytes, value: str = "") -> bytes:
     """Return the payload of a message that asks for an arrival report. No other message has properties."""
-    return payloads.join(b"?", body)
+    return payloads.join(f"?{value}".encode(), body)
 
 
-def without_request(payload: bytes) -> bytes:
-    """Reverse `with_request`, and return any other payload itself."""
-    return payloads.body_of(payload)
+def split_request(payload: bytes) -> tuple[bytes, int]:
+    """Reverse `with_request`: return the body and the request's tag, which is 0 for any other message."""
+    request, body = payloads.split(payload)
+    return (body, tag_of(request[1:].decode())) if request else (payload, 0)
 
 
 def brief(frame: Any) -> str:

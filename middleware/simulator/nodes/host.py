@@ -351,7 +351,7 @@ class HostNode:
                 self._trace.report("changed", self.name, label, STATES[kind])
                 return label
             case Delivered() if event.sender == REPORTER:
-                outcome, incarnation32, numbers = ArrivalReport.unpack(event.body)
+                outcome, incarnation32, numbers, _ = ArrivalReport.unpack(event.body)
                 for number in numbers:
                     self._trace.report("outcome", self.name, self._label(incarnation32, number), outcome.value)
             case Delivered():

@@ -34,7 +34,7 @@ from roamcast.middleware.model.timeline import RUN_IDS, Run
 from roamcast.middleware.model.topics import Topics
 from roamcast.middleware.model.writes import DurableState, PutStart, Stream
 from roamcast.middleware.simulator.engine.disk import Disk, stored_item
-from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item, without_request
+from roamcast.middleware.simulator.engine.items import brief, decode_item, encode_item, split_request
 from roamcast.middleware.simulator.engine.links import (
     Connection,
     HostSide,
@@ -192,7 +192,8 @@ class StationNode:
             settings=self.settings,
             image=self.disk.load(),
             encode_item=encode_item,
-            without_request=without_request,
+            decode_item=decode_item,
+            split_request=split_request,
         )
         if self.stored_forms is not None:
             self.stored_forms.withhold_tokens(self.core)

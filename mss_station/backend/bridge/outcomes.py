@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 import math
+import secrets
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -27,7 +28,7 @@ from typing import Final, TypeGuard
 
 from roamcast.mh_agent import Discontinuity, Event, Message, MessageKey, StateLost
 from roamcast.mh_agent.transactional import TransactionalAgent
-from roamcast.middleware.model.reports import REPORTER, Report
+from roamcast.middleware.model.reports import REPORTER, Report, tag_of
 from roamcast.mss_station.backend.bridge.inbox import TIME_MAX
 from roamcast.mss_station.backend.bridge.keys import key_text, read_key
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, array_text
@@ -43,12 +44,13 @@ PROBE_S: Final = 0.25
 
 # An id can be in use here if the outbox was truncated and its sequence restarted. The old row must not decide the new.
 REPLACE: Final = """
-ON CONFLICT (id) DO UPDATE SET (state, due_at, attempts, error, incarnation, number, outcome, delivered_at) =
-    (excluded.state, excluded.due_at, 0, NULL, excluded.incarnation, excluded.number, excluded.outcome, NULL)
+ON CONFLICT (id) DO UPDATE SET (state, due_at, attempts, error, incarnation, number, tag, outcome, delivered_at) = (
+    excluded.state, excluded.due_at, 0, NULL, excluded.incarnation, excluded.number, excluded.tag, excluded.outcome,
+    NULL)
 """
 OPEN: Final = f"""
-INSERT INTO roamcast.outcomes (id, state, incarnation, number, due_at)
-SELECT id, 'open', %s::bigint, number, clock_timestamp() + make_interval(secs => ttl + {GRACE_S})
+INSERT INTO roamcast.outcomes (id, state, incarnation, tag, number, due_at)
+SELECT id, 'open', %s::bigint, %s::bigint, number, clock_timestamp() + make_interval(secs => ttl + {GRACE_S})
 FROM unnest(%s::text::bigint[], %s::text::bigint[], %s::text::float8[]) AS sent (id, number, ttl) {REPLACE}
 """
 FAIL: Final = f"""
@@ -58,9 +60,12 @@ WHERE id = ANY (%s::text::bigint[]) AND confirm AND outcome IS NULL
     AND state || '' IN ('refused', 'expired', 'lost', 'unknown')
 {REPLACE} WHERE outcomes.state <> 'decided'
 """
+# A report with another tag is about a message that had this number before the database was restored.
 REPORT: Final = """
-UPDATE roamcast.outcomes SET state = 'decided', outcome = %(outcome)s::text,
-    delivered_at = CASE WHEN %(outcome)s::text = 'delivered' THEN to_timestamp(%(time)s::float8) END
+UPDATE roamcast.outcomes SET state = 'decided',
+    outcome = CASE WHEN tag = %(tag)s::bigint THEN %(outcome)s::text ELSE 'unknown' END,
+    delivered_at = CASE WHEN tag = %(tag)s::bigint AND %(outcome)s::text = 'delivered'
+        THEN to_timestamp(%(time)s::float8) END
 WHERE id = ANY (ARRAY(
     SELECT (SELECT id FROM roamcast.outcomes
             WHERE state = 'open' AND incarnation = %(incarnation)s::bigint AND number = reported LIMIT 1)
@@ -126,6 +131,8 @@ class Outcomes:
         self._session = session
         self._agent = agent
         self._counts = counts
+        self.request = secrets.token_hex(4)
+        """The value of the header that asks for reports. Each rollback of the database begins a new session."""
         self._has_decided = False
         """Whether rows may be waiting to be published."""
         self._sweep: _Sweep | None = None
@@ -139,7 +146,8 @@ class Outcomes:
         """Begin to wait for the outcomes of queued rows. Each has its id, its key and the seconds left of its `ttl`."""
         if rows:
             ids, keys, ttls = zip(*rows, strict=True)
-            self._session.run(OPEN, [keys[0][1], *map(array_text, (ids, [key[2] for key in keys], ttls))])
+            arrays = map(array_text, (ids, [key[2] for key in keys], ttls))
+            self._session.run(OPEN, [keys[0][1], tag_of(self.request), *arrays])
 
     def note_failed(self, ids: Sequence[int]) -> None:
         """Decide those of these outbox rows that have asked, and whose `state` is a failure. It calls no agent."""
@@ -175,7 +183,9 @@ class Outcomes:
         if report.incarnation32 == self._agent.last_key()[1]:
             values = {"outcome": report.outcome.value, "time": min(message.time or time.time(), TIME_MAX)}
             self._session.run(
-                REPORT, values | {"incarnation": report.incarnation32, "numbers": array_text(report.numbers)}
+                REPORT,
+                values
+                | {"incarnation": report.incarnation32, "tag": report.tag, "numbers": array_text(report.numbers)},
             )
             self._has_decided = True
         return len(report.numbers)

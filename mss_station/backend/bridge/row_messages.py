@@ -32,8 +32,9 @@ def message_of(
     ttl_s: float | None,
     age_s: float | None,
     confirm: bool = False,
+    request: str = "",
 ) -> Outgoing | Receipt:
-    """Return the message of a row, or the receipt of a row that cannot be sent."""
+    """Return the message of a row, or the receipt of a row that cannot be sent. `request` is `Outcomes.request`."""
     try:
         if body is None:
             raise ValueError(f"the body has {size} bytes; the limit is {LIMITS.message_bytes_max}")
@@ -52,20 +53,20 @@ def message_of(
         if ttl_s is not None and ttl_s > 0 and (ttl_s := ttl_s - max(0.0, age_s or 0.0)) <= 0:
             return Receipt(state="expired")
         host = None if recipient == EVERY_HOST else recipient
-        return outgoing(_payload(body, headers, key, confirm), host, topic, retain, ttl_s)
+        return outgoing(_payload(body, headers, key, request if confirm else None), host, topic, retain, ttl_s)
     except ValueError as error:
         return Receipt(state="refused", reason=str(error))
 
 
 @lru_cache(maxsize=1)  # the rows for a list of recipients follow one another
-def _payload(body: bytes, headers: str | None, in_reply_to: MessageKey | None, confirm: bool) -> bytes:
+def _payload(body: bytes, headers: str | None, in_reply_to: MessageKey | None, request: str | None) -> bytes:
     named = None if headers is None else _read_headers(headers)
     if named and ASKING_HEADER in named:
         raise ValueError(f"the header {ASKING_HEADER} is reserved; to get the outcome of an outbox row, set confirm")
-    if not confirm:
+    if request is None:
         return payload(body, named, in_reply_to)
     try:
-        return payload(body, (named or {}) | {ASKING_HEADER: ""}, in_reply_to)
+        return payload(body, (named or {}) | {ASKING_HEADER: request}, in_reply_to)
     except BadHeaders as error:
         raise ValueError(f"{error} (confirm adds the header {ASKING_HEADER})") from None
 

@@ -8,6 +8,10 @@ ALTER TABLE roamcast.bridge ADD doubted_key text;
 
 ALTER TABLE roamcast.outbox ADD confirm boolean NOT NULL DEFAULT false, ADD outcome text, ADD delivered_at timestamptz;
 
+-- The copy of a row must not seem delivered. NOT VALID spares the existing rows, which have no outcome.
+ALTER TABLE roamcast.outbox ADD CONSTRAINT leave_outcome_and_delivered_at_of_a_new_row_to_the_bridge
+    CHECK (state <> 'new' OR outcome IS NULL AND delivered_at IS NULL) NOT VALID;
+
 -- One row for each outbox row that has asked for its outcome, from when the bridge takes it. The outbox thus needs no
 -- further index, and its other rows cost nothing more. There is no foreign key, which would slow every deletion there
 -- and forbid TRUNCATE. The bridge prunes the rows whose outbox row is gone.
@@ -26,6 +30,7 @@ CREATE TABLE roamcast.outcomes (
     error text,
     incarnation bigint,
     number bigint,
+    tag bigint,
     outcome text,
     delivered_at timestamptz
 ) WITH (autovacuum_vacuum_scale_factor = 0.02, vacuum_truncate = false);

@@ -5,20 +5,22 @@ from __future__ import annotations
 from collections import Counter
 
 from roamcast.mh_agent import Message
-from roamcast.middleware.model.reports import REPORTER, Outcome, Report
+from roamcast.middleware.model.reports import REPORTER, Outcome, Report, tag_of
 from roamcast.mss_station.backend.bridge import ownership
 from roamcast.mss_station.backend.bridge.database import Database
 from roamcast.mss_station.backend.bridge.outcomes import Outcomes
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
 
+REQUEST = "of the test"
 STORE = """
 INSERT INTO roamcast.outbox (recipient, confirm, state, done_at) SELECT 'ada', true, 'stored', now()
 FROM generate_series(1, %s) RETURNING id
 """
 
 
-def report(numbers, outcome="delivered", incarnation=7, time=1_700_000_000.0):
-    return Message(sender=REPORTER, body=Report(Outcome(outcome), incarnation, tuple(numbers)).pack(), time=time)
+def report(numbers, outcome="delivered", incarnation=7, time=1_700_000_000.0, request=REQUEST):
+    body = Report(Outcome(outcome), incarnation, tuple(numbers), tag_of(request)).pack()
+    return Message(sender=REPORTER, body=body, time=time)
 
 
 class Reporting:
@@ -36,6 +38,7 @@ class Reporting:
         connection.execute("SET idle_session_timeout = 0; SET lock_timeout = '10s'")
         self.session = DatabaseSession(connection, Database(self._tables.url), lambda: None)
         self.outcomes = Outcomes(self.session, self, self.counts)
+        self.outcomes.request = REQUEST
         self.session.sync()
 
     def last_key(self):

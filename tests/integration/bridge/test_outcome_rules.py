@@ -6,6 +6,7 @@ import time
 from datetime import UTC, datetime
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from roamcast.mh_agent import Discontinuity, Message, StateLost
@@ -213,3 +214,17 @@ def test_only_a_full_pass_reads_the_unclaimed_rows(tables, monkeypatch):
     bookmark.full_pass_at = 0
     assert prune(tables, bookmark=bookmark, keep_unclaimed_s=0) == []
     assert bookmark.full_pass_at <= time.monotonic()
+
+
+def test_a_report_about_another_message_with_the_same_number_marks_nothing(tables, reporting):
+    reporting.send(2)
+    assert reporting.work(report([1], request="before a restore"), report([1, 2])) == ["unknown", "delivered"]
+    assert tables.all("SELECT delivered_at IS NULL FROM roamcast.outbox ORDER BY id") == [(True,), (False,)]
+
+
+@pytest.mark.parametrize("column", ["outcome", "delivered_at"])
+def test_the_copy_of_a_row_cannot_bring_its_mark_along(tables, reporting, column):
+    reporting.deliver(1)
+    columns = f"recipient, confirm, {column}"
+    with pytest.raises(psycopg.errors.CheckViolation, match="to_the_bridge"):
+        tables.db.execute(f"INSERT INTO roamcast.outbox ({columns}) SELECT {columns} FROM roamcast.outbox")

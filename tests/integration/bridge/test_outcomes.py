@@ -202,3 +202,30 @@ def test_a_bulk_send_that_asks_for_all_is_marked_once_across_kills(backend):
     until(lambda: not backend.sql(f"{OUTCOMES} AND outcome IS NULL LIMIT 1"), "every row has an outcome")
     claimed = "SELECT outcome, count(*), count(DISTINCT id) FROM roamcast.claim_outcomes(10000) GROUP BY 1"
     assert backend.sql(claimed) == [("delivered", 9_000, 9_000)]
+
+
+@pytest.mark.long
+def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(database, tmp_path):
+    with LocalGroup(2) as group:
+        group.enrol(["office", "ada", "bob"], "s1")
+        backend = Backend(group, database, tmp_path, "office")
+        with backend.cleanup:
+            group.cut("office", "s2")
+            assert backend.bridge().stop() == 0
+            backup = back_up(backend)
+            group.sync()
+            group.cut("s1", "s2")
+            bridge, ada = backend.bridge(), group.agent("ada", "s1")
+            ask(backend, "ada", "forgotten")
+            assert bridge.stop() == 0
+            assert texts(ada, 1) == ["forgotten"]
+
+            restore(backend, backup)
+            group.restore("office", "s2")
+            group.cut("office", "s1")
+            backend.bridge()
+            ask(backend, "bob", "same key")
+            group.restore()
+            [(outcome, reason)] = backend.rows(1, "SELECT outcome, reason FROM roamcast.outbox WHERE state = 'refused'")
+            assert outcome in (None, "unknown", "refused") and "send it again" in reason
+            assert backend.rows(1, f"{OUTCOMES} AND outcome <> 'delivered'")

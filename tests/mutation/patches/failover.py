@@ -5,6 +5,11 @@ from __future__ import annotations
 from tests.mutation.mutant import Edit, Mutant
 
 MUTANTS = (
+    Mutant(
+        "reused_number_unnoticed",
+        "Another message under a known sequence number passes for a duplicate.",
+        Edit("middleware/custody/reuse.py", "ReusedNumbers._differ", "", "return False"),
+    ),
     # The resume token.
     Mutant(
         "resume_at_acked",

@@ -18,7 +18,7 @@ from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.timeline import RUN_IDS
 from roamcast.middleware.model.writes import DurableState, RecordImage
 from roamcast.middleware.simulator.engine.disk import copy_state
-from roamcast.middleware.simulator.engine.items import decode_item, encode_item, without_request
+from roamcast.middleware.simulator.engine.items import decode_item, encode_item, split_request
 from roamcast.middleware.simulator.engine.links import on_the_wire
 from roamcast.middleware.state.host_rules import subs_since_floor
 from roamcast.middleware.station.core import StationCore
@@ -91,7 +91,8 @@ class Net:
             settings=self.settings,
             image=copy_state(self.disks[slot]),
             encode_item=encode_item,
-            without_request=without_request,
+            decode_item=decode_item,
+            split_request=split_request,
         )
         self.cores[slot].begin_run(next(self.run_ids))
         self.cores[slot].set_secret(b"%d" % slot)

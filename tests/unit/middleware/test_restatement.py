@@ -6,7 +6,7 @@ from roamcast.middleware.model.delivery_log import RESTATED, RESTATED_HOST, REST
 from roamcast.middleware.model.host_state import HostState, Sub
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.writes import DurableState
-from roamcast.middleware.simulator.engine.items import encode_item
+from roamcast.middleware.simulator.engine.items import decode_item, encode_item
 from roamcast.middleware.state.restatement import Restatement
 from roamcast.middleware.station.core import StationCore
 from tests.tiers import sample_size
@@ -16,7 +16,9 @@ from tests.unit.calls import counting_calls
 def fleet(size: int, topics: int = 1) -> StationCore:
     subs = {topic: Sub(1, topic, topic) for topic in range(1, topics + 1)}
     image = DurableState(host_states={host: HostState(host, subs=subs) for host in range(1, size + 1)})
-    return StationCore(slot=1, founders=(1,), settings=Settings(), image=image, encode_item=encode_item)
+    return StationCore(
+        slot=1, founders=(1,), settings=Settings(), image=image, encode_item=encode_item, decode_item=decode_item
+    )
 
 
 def test_the_work_of_a_step_does_not_grow_with_the_hosts() -> None:

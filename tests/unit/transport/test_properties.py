@@ -7,12 +7,12 @@ from cbor2 import dumps, loads
 
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.host_frames import Data, DataRun, LiveData, LiveMsg, TopicData
-from roamcast.middleware.model.reports import ASKING_HEADER
+from roamcast.middleware.model.reports import ASKING_HEADER, tag_of
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.runs import coalesce, expand
 from roamcast.transport.codec import DOWN, UP, decode_item, encode_item
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.wire.properties import decode_properties, encode_properties, without_request
+from roamcast.transport.wire.properties import decode_properties, encode_properties, split_request
 
 PROPERTIES = encode_properties({"type": "job"}, ("ada", 7, 3))
 IMITATION = payloads.join(PROPERTIES, b"body")
@@ -75,11 +75,11 @@ def test_empty_properties_mean_none_and_the_last_repeated_header_counts():
 @pytest.mark.parametrize("body", [b"body", IMITATION])
 @pytest.mark.parametrize(("headers", "in_reply_to"), [({}, None), ({"a": "1", "z": "2"}, None), ({}, ("ada", 7, 3))])
 def test_the_request_for_a_report_is_removed_and_nothing_else(headers, in_reply_to, body):
-    asking = payloads.join(encode_properties({ASKING_HEADER: ""} | headers, in_reply_to), body)
-    assert without_request(asking) == payloads.join(encode_properties(headers, in_reply_to), body)
+    asking = payloads.join(encode_properties({ASKING_HEADER: "tag"} | headers, in_reply_to), body)
+    assert split_request(asking) == (payloads.join(encode_properties(headers, in_reply_to), body), tag_of("tag"))
 
 
 @pytest.mark.parametrize("headers", [{}, {"subject": ASKING_HEADER}, {f"p{ASKING_HEADER}": "", "a": ""}])
 def test_no_other_text_asks_for_a_report(headers):
     payload = payloads.join(encode_properties(headers, None), encode_properties({ASKING_HEADER: ""}, None))
-    assert without_request(payload) is payload
+    assert split_request(payload) == (payload, 0)

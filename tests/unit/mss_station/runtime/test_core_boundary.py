@@ -12,7 +12,7 @@ from roamcast import mss_station
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.station.core import StationCore
-from roamcast.transport.wire.host_fast import encode_item
+from roamcast.transport.wire.host_fast import decode_item, encode_item
 
 CORE_NAMES = {"core", "main"}
 """The names under which the station's code refers to a core."""
@@ -21,7 +21,14 @@ CORE_NAMES = {"core", "main"}
 @pytest.fixture(scope="module")
 def internals() -> set[str]:
     """The core's instance attributes, and the properties that are aliases of its parts."""
-    core = StationCore(slot=1, founders=[1, 2], settings=Settings(), image=DurableState(), encode_item=encode_item)
+    core = StationCore(
+        slot=1,
+        founders=[1, 2],
+        settings=Settings(),
+        image=DurableState(),
+        encode_item=encode_item,
+        decode_item=decode_item,
+    )
     parts = {id(part) for part in vars(core).values() if hasattr(part, "__dict__")}
     return {*vars(core), *(name for name in dir(core) if id(getattr(core, name)) in parts), "newcomer"}
 

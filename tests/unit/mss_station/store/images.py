@@ -17,7 +17,7 @@ from roamcast.middleware.model.writes import (
     DurableState,
 )
 from roamcast.middleware.station.core import StationCore
-from roamcast.transport.wire.host_fast import encode_item
+from roamcast.transport.wire.host_fast import decode_item, encode_item
 
 ALL = 1 << 30
 
@@ -68,4 +68,6 @@ JOINING = View((1, 2), serving=False, sponsor=2)
 
 
 def core_over(image: DurableState) -> StationCore:
-    return StationCore(slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item)
+    return StationCore(
+        slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item, decode_item=decode_item
+    )

@@ -22,7 +22,7 @@ from roamcast.middleware.model.backlog import (
     TrimBacklog,
 )
 from roamcast.middleware.model.host_state import HostState
-from roamcast.middleware.model.rows import ASKS, Kind, Row, SpoolItem
+from roamcast.middleware.model.rows import Kind, Row, SpoolItem
 from roamcast.middleware.model.writes import DropRows, PutDuplicate, PutHostState, PutItems, PutRow
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import (
@@ -72,7 +72,7 @@ def test_the_queues_with_requests_for_reports_are_listed_until_those_are_trimmed
     store: Store, make_row: MakeRow
 ) -> None:
     ada, bob, cy = (-(1 << 32 | number) for number in (1, 2, 3))
-    layout = [(ada, ASKS), (bob, ASKS), (ada, ASKS), (cy, 0), (NOBODY, ASKS), (ada, 0), (bob, 0)]
+    layout = [(ada, 1), (bob, 1 << 32), (ada, 7), (cy, 0), (NOBODY, 1), (ada, 0), (bob, 0)]
     rows = (replace(make_row(n), kind=Kind.MAIL, timestamp=flag, position=n) for n, (_, flag) in enumerate(layout, 1))
     entries = (BacklogEntry(row.n, row, layout[row.n - 1][0], (0, row.n), row.n, 0) for row in rows)
     memory = MemoryBacklog()

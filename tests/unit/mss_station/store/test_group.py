@@ -25,7 +25,7 @@ from roamcast.middleware.model.writes import (
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.errors import StoreDamaged
 from roamcast.mss_station.store import STORE_NAME, StationIdentity, Store
-from roamcast.transport.wire.host_fast import encode_item
+from roamcast.transport.wire.host_fast import decode_item, encode_item
 from tests.unit.mss_station.store import ticks
 from tests.unit.mss_station.store.tampering import edit
 
@@ -120,7 +120,9 @@ def test_a_held_record_keeps_its_spool(directory: Path, identity: StationIdentit
         hold(store)
         image = store.load()
         assert image.held == {RECORD.key: (2, RECORD)} and not image.records
-        core = StationCore(slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item)
+        core = StationCore(
+            slot=1, founders=(1, 2), settings=Settings(), image=image, encode_item=encode_item, decode_item=decode_item
+        )
         _, record = core.station.held[RECORD.key]
         assert [(entry.position, entry.item.n) for entry in record.spool] == [(-3, 5), (9, 6)]
         assert [(entry.item.topic, entry.item.sub) for entry in record.spool] == [(0, (0, 0)), (7, (2, 4))]

@@ -9,7 +9,7 @@ import pytest
 
 from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.simulator.engine.items import encode_item
+from roamcast.middleware.simulator.engine.items import decode_item, encode_item
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.store import StationIdentity, Store
 from tests.unit.middleware.conftest import Net
@@ -33,7 +33,12 @@ class StoredNet(Net):
             Store.create(directory, identity)
         store = self.stores[slot] = Store.open(directory, identity, durability="process")
         self.cores[slot] = StationCore(
-            slot=slot, founders=self.slots, settings=self.settings, image=store.load(), encode_item=encode_item
+            slot=slot,
+            founders=self.slots,
+            settings=self.settings,
+            image=store.load(),
+            encode_item=encode_item,
+            decode_item=decode_item,
         )
         calls = [lambda core, h=host: core.learn_host(h.number, h.name) for host in self.hosts.values()]
         self.tick(slot, *calls, StationCore.set_linked)
