@@ -2,7 +2,8 @@
 
 One sender writes to 50 attached hosts in turn, through three stations. Each case has a group of its own, and their
 rounds alternate. A round's CPU time is that of all three stations, until the last report and collection are over. With
-`--against`, the stations of another version also get the messages that do not ask.
+`--against`, the stations of another version also get the messages that do not ask. Alternating rounds differ by about
+a tenth on a shared machine. With `--together` and a lower rate, all cases run at the same time and share that noise.
 
 An absent host then expires with a backlog, once with and once without requests. Meanwhile two other hosts measure their
 round trips.
@@ -18,19 +19,20 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import batched, cycle
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from benchmarks.bridge.processes import AGAINST, other_version
-from benchmarks.rig.child import ANSWER_S_MAX
+from benchmarks.rig.child import ANSWER_S_MAX, ChildFailed
 from benchmarks.rig.figures import percentile
 from benchmarks.rig.rounds import alternate
 from roamcast.mh_agent import Agent, Message
 from roamcast.middleware.model.reports import ASKING_HEADER, REPORTER, Report
 from roamcast.middleware.model.settings import SECOND, Settings
-from roamcast.mss_station.testing import LocalGroup, wait_for
+from roamcast.mss_station.testing import LocalGroup, LocalStation, wait_for
 from tests.support.cpu import process_cpu_s
 
 BODY = bytes(128)
@@ -90,7 +92,7 @@ class Load:
         for batch in batched([BODY] * count, 1_000, strict=False):
             self.sender.send_many("absent", batch, headers=self.headers)[-1].wait(ANSWER_S_MAX)
         stations = self.group.stations
-        wait_for(lambda: all(_archived(each.status()) >= count for each in stations), "the backlog", ANSWER_S_MAX)
+        wait_for(lambda: all(_archived(each) >= count for each in stations), "the backlog", ANSWER_S_MAX)
         ping, pong = self.group.agent("ping", "s1"), self.group.agent("pong", "s2")
         _read(pong, lambda message: pong.send("ping", message.body))
         total, trips, over = len(self.reported) + count * bool(self.headers), [], threading.Event()
@@ -108,13 +110,15 @@ class Load:
         self.group.admin.hosts.expire("absent")
         wait_for(lambda: len(self.reported) == total, "the outcomes", ANSWER_S_MAX)
         reported = f"all outcomes after {time.monotonic() - started:.1f} s; " if self.headers else ""
-        wait_for(lambda: all(_archived(each.status()) < count / 10 for each in stations), "the deletion", ANSWER_S_MAX)
+        wait_for(lambda: all(_archived(each) < count / 10 for each in stations), "the deletion", ANSWER_S_MAX)
         over.set()
         thread.join()
         return f"{reported}round trips {percentile(trips, 0.5):.0f} ms at the median, {max(trips):.0f} ms at most"
 
 
-def _archived(status: dict[str, Any]) -> int:
+def _archived(station: LocalStation) -> int:
+    if (status := station.status()) is None:
+        raise ChildFailed(f"the station {station.id} has stopped")
     return int(status["backlog"]["entries"])
 
 
@@ -147,6 +151,7 @@ def main() -> None:
     parser.add_argument("--hosts", type=int, default=50, help="recipients")
     parser.add_argument("--discarded", type=int, default=100_000, help="the backlog that expires; 0 omits that part")
     parser.add_argument("--against", type=other_version, metavar="FOLDER", help=AGAINST)
+    parser.add_argument("--together", action="store_true", help="run the cases side by side")
     args = parser.parse_args()
     if min(args.rate, args.seconds, args.repeats, args.hosts) <= 0:
         parser.error("--rate, --seconds, --repeats and --hosts must be above 0")
@@ -154,7 +159,16 @@ def main() -> None:
     cases = [plain, asking, *([Case(args.against, False)] if args.against else [])]
     with ExitStack() as stack:
         loads = {case: Load(stack, case, args.hosts) for case in cases}
-        rounds = alternate(cases, args.repeats, lambda case: loads[case].cpu_per_message_us(args.rate, args.seconds))
+
+        def run(case: Case) -> float:
+            return loads[case].cpu_per_message_us(args.rate, args.seconds)
+
+        if args.together:
+            pool = stack.enter_context(ThreadPoolExecutor(len(cases)))
+            results = [list(pool.map(run, cases)) for _ in range(args.repeats)]
+            rounds = {case: [each[index] for each in results] for index, case in enumerate(cases)}
+        else:
+            rounds = alternate(cases, args.repeats, run)
         print(f"{args.rate:g} messages per second to {args.hosts} hosts; medians of {args.repeats} rounds")
         for case, costs in rounds.items():
             cost, spread = statistics.median(costs), f"{min(costs):.0f} to {max(costs):.0f}"

@@ -204,7 +204,7 @@ class Outbox:
         changes = []
         asking = {row[0] for row in rows if row[-1]}
         for id, *columns in rows:
-            if isinstance(message := message_of(*columns, self._outcomes.request), Receipt):
+            if isinstance(message := message_of(*columns, request=self._outcomes.request), Receipt):
                 changes.append(self._change(id, message))
             else:
                 messages[id] = message

@@ -226,9 +226,10 @@ class Owner:
         elif code in ("replaced", "taken"):
             raise Unusable(ANOTHER_STATE.format(name=name, schema=self._options.database.schema))
         else:
-            self._outbox.review()
-            self._outcomes.give_up()
-            self._session.sync()
+            if code != "version":  # the reports can still come after an upgrade
+                self._outbox.review()
+                self._outcomes.give_up()
+                self._session.sync()
             raise Unusable(f"the membership of the host {name!r} has ended ({printable(reason)}); enrol a new host")
 
     def _report(self, status: Status) -> None:

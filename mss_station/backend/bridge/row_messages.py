@@ -32,6 +32,7 @@ def message_of(
     ttl_s: float | None,
     age_s: float | None,
     confirm: bool = False,
+    *,
     request: str = "",
 ) -> Outgoing | Receipt:
     """Return the message of a row, or the receipt of a row that cannot be sent. `request` is `Outcomes.request`."""

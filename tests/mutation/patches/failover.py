@@ -53,8 +53,8 @@ MUTANTS = (
         Edit(
             "middleware/custody/arrival.py",
             "Arrival._open",
-            "station.vector() if start.skips else start.base",
-            "station.vector() if start.skips or hello.token is not None else start.base",
+            "start.base",
+            "station.vector() if hello.token is not None else start.base",
         ),
     ),
     Mutant(
