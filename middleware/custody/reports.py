@@ -126,7 +126,7 @@ class Reports:
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` has work, or None."""
-        return self._due if self.station.may_write else None
+        return self._due if self._due is not None and self.station.may_write else None
 
     def run_timers(self) -> None:
         """Continue the scans within one tick's budget, and append their entries."""

@@ -70,8 +70,8 @@ class Undeliverable:
     def run_timers(self) -> None:
         """End the rounds that are over, within one tick's budget."""
         station, fifo = self.station, self.station.fifo
-        for _ in range(min(len(self._queue), HOSTS_PER_TICK)):
-            if station.now < self._queue[0][0]:
+        for _ in range(HOSTS_PER_TICK):
+            if not self._queue or station.now < self._queue[0][0]:
                 return
             _, host = self._queue.popleft()
             rounds = self._rounds.pop(host)
