@@ -12,14 +12,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from roamcast.middleware.model.rows import MESSAGE_KINDS, REFUSAL_KINDS, STATION_KINDS, Item, Kind, MessageId, Row
+from roamcast.middleware.model.host_frames import REUSED_REFUSAL
+from roamcast.middleware.model.rows import (
+    MESSAGE_KINDS,
+    REFUSAL_KINDS,
+    STATION_KINDS,
+    TOPIC_KINDS,
+    Item,
+    Kind,
+    MessageId,
+    Row,
+)
 from roamcast.middleware.state.duplicates import Key
 from roamcast.middleware.state.station import StationState
 
-REUSED = (
-    b"the sender's state was restored while a station was unreachable, and has given two messages this key; this one "
-    b"may not have arrived, so send it again"
-)
 PAGE = 200
 ROW_COST = 10
 """The cost of reading an entry from the backlog, in the units of `custody.retention`."""
@@ -85,30 +91,28 @@ class ReusedNumbers:
                 number=first.number,
                 sender_cursor=first.sender_cursor,
                 addressee=first.host,
-                body=REUSED,
+                body=REUSED_REFUSAL.encode(),
             )
 
     def _differ(self, one: Row, other: Row) -> bool:
         """Return whether two entries with one key are known to be different messages."""
         if other.kind in REFUSAL_KINDS:
             return False
-        if not (one.kind in MESSAGE_KINDS and other.kind in MESSAGE_KINDS):
-            return one.kind is not other.kind or self._destination(one) != self._destination(other)
-        if self._destination(one) != self._destination(other):
+        if one.kind is not other.kind and not (one.kind in TOPIC_KINDS and other.kind in TOPIC_KINDS):
             return True
+        # Two stations may have different numbers for one name, and this one may know only one of them.
+        if len({self._name_of_addressee(one), self._name_of_addressee(other)} - {None}) > 1:
+            return True
+        if one.kind not in MESSAGE_KINDS:
+            return False
         if one.kind is Kind.MAIL and one.timestamp != other.timestamp:
             return True
-        bodies = {self._decode_item(item).body for item in map(self._payload, (one, other)) if item is not None}
-        return len(bodies) > 1
+        items = (self.station.table.with_payload(row).item for row in (one, other))
+        return len({self._decode_item(item).body for item in items if item is not None}) > 1
 
-    def _destination(self, row: Row) -> tuple[bool, str]:
-        """Return the name to which an entry was sent. Two stations may have different numbers for one name."""
+    def _name_of_addressee(self, row: Row) -> str | None:
         station = self.station
         if row.kind is Kind.MAIL:
-            return True, station.name_of(row.addressee)
-        return False, station.topic_name(row.addressee) if row.addressee else ""
-
-    def _payload(self, row: Row) -> bytes | None:
-        """Return an entry's payload; None if it is header-only, or the driver has evicted it from the table."""
-        table = self.station.table
-        return table.with_payload(row).item if row.n <= table.origins[row.slot].floor else row.item
+            return station.names.get(row.addressee)
+        name = station.topic_name(row.addressee)
+        return None if name.startswith("#") else name

@@ -160,7 +160,7 @@ class Backlog(Protocol):
         """Return the `cut` of the last entry at or before `position`; () if there is none."""
 
     def payload(self, slot: int, n: int) -> bytes:
-        """Return the payload of an entry that is in the backlog and is not header-only."""
+        """Return a payload that is not header-only: of an entry in the backlog, or one that the driver has evicted."""
 
     def committed(self, writes: Sequence[object]) -> None:
         """Take note of writes that the driver has committed. A backlog that reads the store itself ignores them."""

@@ -272,7 +272,7 @@ class MessageTable:
         return rows
 
     def with_payload(self, row: Row) -> Row:
-        """Return an entry of the backlog with its payload, unless it is header-only."""
+        """Return a delivered entry with its payload, unless it is header-only."""
         return row if row.item is not None or row.lean else replace(row, item=self._backlog.payload(row.slot, row.n))
 
     def waiting(self) -> Iterator[Row]:

@@ -21,7 +21,7 @@ from roamcast.mss_station.store.failures import Guard
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.payloads import ID, find_payload
 from roamcast.mss_station.store.table import Table
-from roamcast.mss_station.store.tables import BACKLOG, BACKLOG_EXCERPT
+from roamcast.mss_station.store.tables import BACKLOG, BACKLOG_EXCERPT, MESSAGE
 
 SELECT: Final = f"SELECT {BACKLOG.selection} FROM backlog"
 BY_AUDIENCE: Final = f"{SELECT} INDEXED BY backlog_by_audience"
@@ -201,7 +201,7 @@ class StoredBacklog:
 
     def payload(self, slot: int, n: int) -> bytes:
         """See `Backlog.payload`."""
-        item = self._guard.run(lambda: find_payload(self._connection, message_key(slot, n), [BACKLOG]))
+        item = self._guard.run(lambda: find_payload(self._connection, message_key(slot, n), [BACKLOG, MESSAGE]))
         if item is None:
             raise InvariantError(f"the backlog has no payload of message ({slot}, {n})")
         return item

@@ -205,7 +205,8 @@ def test_a_bulk_send_that_asks_for_all_is_marked_once_across_kills(backend):
 
 
 @pytest.mark.long
-def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(database, tmp_path):
+@pytest.mark.parametrize("forgotten", [1, 3])
+def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(database, tmp_path, forgotten):
     with LocalGroup(2) as group:
         group.enrol(["office", "ada", "bob"], "s1")
         backend = Backend(group, database, tmp_path, "office")
@@ -216,9 +217,10 @@ def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(databa
             group.sync()
             group.cut("s1", "s2")
             bridge, ada = backend.bridge(), group.agent("ada", "s1")
-            ask(backend, "ada", "forgotten")
+            for number in range(forgotten):
+                ask(backend, "ada", f"forgotten{number}")
             assert bridge.stop() == 0
-            assert texts(ada, 1) == ["forgotten"]
+            assert len(texts(ada, forgotten)) == forgotten
 
             restore(backend, backup)
             group.restore("office", "s2")

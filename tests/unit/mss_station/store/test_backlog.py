@@ -63,6 +63,12 @@ def test_many_archived_payloads_are_read_at_once(store: Store, make_row: MakeRow
     assert found == {(1, n): b"%d" % n for n in range(2, 151)}
 
 
+def test_a_payload_that_is_not_in_memory_is_also_found_in_the_log(store: Store, make_row: MakeRow) -> None:
+    store.commit([PutRow(make_row(1, item=b"one"), 1)])
+    state = store.load()
+    assert (state.rows[1, 1].item, state.backlog.payload(1, 1)) == (None, b"one")
+
+
 def test_a_trim_spares_the_entries_that_follow_it(store: Store, make_row: MakeRow) -> None:
     store.commit([archive(make_row(1)), TrimBacklog(EVERYBODY, 9), archive(make_row(2))])
     assert [entry.position for entry in store.load().backlog.following(0, 9)] == [2]
