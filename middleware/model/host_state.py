@@ -105,7 +105,7 @@ class Contact(NamedTuple):
 
     def pack(self) -> tuple[int, ...]:
         """Return the fields as one list of integers, which is empty if nothing is known."""
-        return (*self[:4], *self.sent) if self.link else ()
+        return (*self[:4], *self.sent) if self != NO_CONTACT else ()
 
     @classmethod
     def unpack(cls, integers: Sequence[int]) -> Contact:

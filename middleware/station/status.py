@@ -45,6 +45,11 @@ class CoreStatus:
         """Return the totals and the state of all hosts."""
         return {**self.totals(), **self.hosts(self.host_numbers())}
 
+    def waiting_ages(self, wall: int) -> tuple[int, int] | None:
+        """Return the ages at `wall` of the oldest message for any host and for an attached one; None until surveyed."""
+        survey = self.retention.waiting
+        return (survey.oldest_age(wall), survey.attached_age(wall)) if survey.has_surveyed else None
+
     def streams(self) -> list[dict[str, int]]:
         """Return the counters of each station's stream."""
         return [_stream(self.station, origin) for origin in self.station.fifo.origins]

@@ -212,11 +212,11 @@ class Sampler:
         return [{**link, "health": report_json(self._reports.current(link["slot"], now))} for link in links]
 
     def _delivery(self, core: CoreStatus, wall: int) -> Delivery:
-        waiting, latency = core.retention.waiting, core.latency
+        ages, latency = core.waiting_ages(wall), core.latency
         fresh, backlog = (Histogram(tuple(one.counts), one.total / SECOND) for one in (latency.fresh, latency.backlog))
-        if self._engine.committer.state == CLOSED or not waiting.has_surveyed:  # the core knows of no message
+        if self._engine.committer.state == CLOSED or ages is None:  # the core knows of no message
             return Delivery(None, None, fresh, backlog)
-        return Delivery(waiting.oldest_age(wall) / SECOND, waiting.attached_age(wall) / SECOND, fresh, backlog)
+        return Delivery(ages[0] / SECOND, ages[1] / SECOND, fresh, backlog)
 
     def _intake(self) -> Intake:
         engine, core = self._engine, self._engine.core
