@@ -10,7 +10,7 @@ import json
 import os
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -96,6 +96,21 @@ class Tab(Page):
         if "exceptionDetails" in answer:
             raise PageError(answer["exceptionDetails"])
         return answer["result"].get("value")
+
+    def record_notifications(self) -> Callable[[], list[str]]:
+        """Return a function for the bodies of the notifications that are displayed from now on.
+
+        Wait with it before calling `getNotifications`, which deletes a notification that is stored but not displayed.
+        """
+        self.call("BackgroundService.startObserving", service="notifications")
+        self.call("BackgroundService.setRecording", service="notifications", shouldRecord=True)
+        return lambda: [
+            field["value"]
+            for seen in self.seen("BackgroundService.backgroundServiceEventReceived")
+            if seen["backgroundServiceEvent"]["eventName"] == "Notification displayed"
+            for field in seen["backgroundServiceEvent"]["eventMetadata"]
+            if field["key"] == "Body"
+        ]
 
     def freeze(self) -> None:
         self.run("window.hasFrozen = false; document.addEventListener('freeze', () => { hasFrozen = true })")

@@ -473,12 +473,14 @@ def test_a_push_is_saved_in_order_with_and_without_a_running_tab(device, chromiu
         "the registration",
     )
     bodies = "navigator.serviceWorker.ready.then((it) => it.getNotifications()).then((all) => all.map((n) => n.body))"
+    displayed = watcher.record_notifications()
 
     def push(*texts):
         bob.mails(ada, *texts)
         said.extend(texts)
         address = {"origin": device.origin, "registrationId": updates[0]["registrationId"]}
         watcher.call("ServiceWorker.deliverPushMessage", **address, data='{"user": "ada"}')
+        until(lambda: texts[-1] in displayed(), "the notification")
 
     tab.run("window.states = new Set(['open']); client.onStatus(({ state }) => states.add(state))")
     push("question 1", "answer 1")

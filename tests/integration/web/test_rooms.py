@@ -412,7 +412,9 @@ def test_a_push_saves_the_waiting_lines_without_a_tab_and_a_sign_out_closes_its_
     bob.send("say", room, "while away")
     bob.next("lines")
     until(lambda: not rooms.sql("SELECT FROM roamcast.outbox WHERE state IN ('new', 'pending')"), "all is stored")
+    displayed = app.tab.record_notifications()
     app.tab.call("ServiceWorker.deliverPushMessage", origin=origin, registrationId=registration, data="")
+    until(displayed, "the notification")
     app.tab.expect(shown, 1)
     assert "while away" in app.stored()
 
