@@ -92,7 +92,7 @@ class WaitingSurvey:
         self._passed: dict[int, int] = {}
         """By audience, a position up to which nothing waits, if that is beyond the queue's head."""
         self._reads = 0
-        """What is left of the budget of the current survey, or of the last one."""
+        """The remaining budget of the current survey, or of the last one."""
         self._scan = RoundRobinScan()
         self._overdue: dict[HostSession, int] = {}
         """The UTC time since which a message has waited in each session that has an overdue one."""

@@ -93,7 +93,7 @@ class Link(IntEnum):
 
 
 class Contact(NamedTuple):
-    """What the station of a session knew at `noted_at`. Times are UTC microseconds."""
+    """The state of a session, as its station knew it at `noted_at`. Times are UTC microseconds."""
 
     epoch: int = 0
     link: int = Link.UNKNOWN

@@ -19,7 +19,7 @@ def tag_of(value: str) -> int:
 
 
 class Outcome(StrEnum):
-    """What a station can report. Only `DELIVERED` is proof: after any other, the app may still have seen the message.
+    """A reported outcome. Only `DELIVERED` is proof: after any other, the app may still have seen the message.
 
     The delivery log has the index of a member, so append new ones at the end.
     """

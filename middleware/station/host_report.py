@@ -1,4 +1,4 @@
-"""What any station can tell about one host: its last contact, and the messages that wait for it.
+"""The status of one host at any station: its last contact, and the messages that wait for it.
 
 Every station has every message and the host's floor. Only the host's own station knows more, and the others have what
 it has last published (`state.contact`). These queries change nothing.

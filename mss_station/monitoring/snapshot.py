@@ -107,7 +107,7 @@ class Hosts:
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """How long messages wait for hosts, in seconds. The ages are None while the station cannot know them."""
+    """The waiting times of messages, in seconds. The ages are None while the station cannot know them."""
 
     oldest_waiting_s: float | None
     """The age of the oldest message that any host of the group has yet to acknowledge."""

@@ -72,7 +72,7 @@ _log = logging.getLogger("roamcast.bridge")
 
 @dataclass
 class Bookmark:
-    """How far a table has been pruned. Every pass over the inbox is a full one."""
+    """The progress of a table's pruning. Every pass over the inbox is a full one."""
 
     cutoff: datetime | None = None
     """The last pass has deleted the rows that were finished before this time, as far as it could."""
