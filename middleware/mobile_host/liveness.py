@@ -29,7 +29,7 @@ from roamcast.middleware.mobile_host.patience import Patience
 from roamcast.middleware.mobile_host.periodic_sends import PeriodicSends
 from roamcast.middleware.mobile_host.settings import AgentSettings, Default
 from roamcast.middleware.model.host_frames import Wait
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import MS, SECOND
 
 NEVER = 1 << 62
 LONE_EXCHANGE = 3 * SECOND
@@ -39,7 +39,9 @@ FAILOVER_TIMEOUT = 3 * SECOND
 FAILOVER_ROUND_TRIPS = 16
 """Round trips that are added to FAILOVER_TIMEOUT. A narrow link needs about as long for one fragment."""
 FAILOVER_GAPS = 8
-"""Gaps between fragments that are added as well, because a false alarm restarts a slow transfer."""
+"""Gaps between fragments or frames that are added as well, because a false alarm restarts a slow transfer."""
+FRAME_GAP_MIN = 250 * MS
+"""A shorter gap before a small frame is no sign of a slow link, because a station's commit can take as long."""
 IDLE_PING_RECOVERY = 3_600 * SECOND
 """A shortened idle interval doubles after this long, so that a false alarm does not cost battery for ever."""
 
@@ -56,6 +58,8 @@ class LinkDelay:
         self._variation = 0
         self.gap = 0
         """The recent time between two fragments."""
+        self.frame_gap = 0
+        """The longest recent time that a small frame took while an answer waited behind it. Each PONG halves it."""
 
     def add_round_trip(self, sample: int) -> None:
         """Record the time between a request and its answer."""
@@ -73,6 +77,11 @@ class LinkDelay:
         """Record the time between two fragments. The estimate rises at once and falls slowly."""
         self.gap = max(sample, self.gap * 7 // 8)
         self._update()
+
+    def add_frame_gap(self, waited: int, line_time: int) -> None:
+        """Record the wait for a small frame. It counts beyond a round trip, and up to the frame's `line_time`."""
+        if (sample := min(waited - self.shortest_round_trip, line_time)) >= FRAME_GAP_MIN:
+            self.frame_gap = max(self.frame_gap, sample)
 
     def _update(self) -> None:
         self.allowance = min((self.round_trip or 0) + 4 * self._variation + self.gap, self._allowance_max)
@@ -287,8 +296,8 @@ class Liveness:
         """
         if continues:
             self.delay.add_gap(now - self.received_at)
-        elif self._silent_since != NEVER:
-            self.delay.add_gap(now - max(self._silent_since, self.received_at))
+        elif self.awaits_answer:
+            self.delay.add_gap(self._waited(now))
         self._transferring = True
         if uplink and self._uplink_since != NEVER:
             self._uplink_since = now
@@ -297,9 +306,14 @@ class Liveness:
 
     def received(self, now: int, size: int) -> None:
         """Extend all timeouts by the time for which `size` bytes may have occupied the downlink."""
+        line_time = size * SECOND // self._settings.slowest_bytes_per_s
+        # A backlog of small messages crosses a link of 20 kbit/s without any fragment, and the handshake was too short
+        # to show the rate. The link would count as fast, and a stall of 3 s would end the session.
+        if self.awaits_answer:
+            self.delay.add_frame_gap(self._waited(now), line_time)
         # This does not restart the timeouts. If the uplink is dead and a small message arrives every few seconds, the
         # session would otherwise never end, and the outbox would never leave.
-        self._extend(now, size * SECOND // self._settings.slowest_bytes_per_s)
+        self._extend(now, line_time)
 
     def data_answered(self, now: int) -> None:
         """Restart the timeouts of PING and LEAVE, which may be queued behind more DATA."""
@@ -339,6 +353,7 @@ class Liveness:
             self._backoff = 0
         elif self.has_token and not self._transferring and now - self._ping_sent < self._silence_timeout // 3:
             self._backoff = 0  # under steady traffic every PONG follows some data
+        self.delay.frame_gap //= 2
         self._transferring = self._is_new = self._new_session_failed = False
         self._ponged_since_progress = True
         self._ping_since = NEVER
@@ -429,7 +444,8 @@ class Liveness:
         """The time for which a station may answer nothing at all."""
         timeout = self._settings.answer_timeout
         if self.has_token and isinstance(timeout, Default):
-            slowness = FAILOVER_ROUND_TRIPS * self.delay.shortest_round_trip + FAILOVER_GAPS * self.delay.gap
+            gap = max(self.delay.gap, self.delay.frame_gap)
+            slowness = FAILOVER_ROUND_TRIPS * self.delay.shortest_round_trip + FAILOVER_GAPS * gap
             return min(timeout, FAILOVER_TIMEOUT + slowness)
         return timeout
 
@@ -478,6 +494,10 @@ class Liveness:
                 timeout = self._silence_timeout
                 answer_by = min(answer_by, max(self._data_since + timeout, self._ping_since + timeout // 2))
         return max(answer_by + self._slack, self.wait_until)
+
+    def _waited(self, now: int) -> int:
+        """Return the time for which an answer has been outstanding without any frame."""
+        return now - max(self._silent_since, self.received_at)
 
     def _extend(self, now: int, by: int) -> None:
         self._ping_since = _later(self._ping_since, by, now)

@@ -111,7 +111,7 @@ export class Liveness {
   fragmentPassed(direction: "up" | "down", continuesFrame = false): void {
     const { now } = this.context;
     if (continuesFrame) this.delay.addGap(now - this.receivedAt);
-    else if (this.silentSince !== NEVER) this.delay.addGap(now - Math.max(this.silentSince, this.receivedAt));
+    else if (this.silentSince !== NEVER) this.delay.addGap(this.waited);
     this.backoff.isTransferring = true;
     if (direction === "up" && this.uplinkSince !== NEVER) this.uplinkSince = now;
     this.extend(NEVER);
@@ -120,7 +120,10 @@ export class Liveness {
 
   /** Extend the timeouts by the time for which this many bytes may have occupied the downlink. */
   received(bytes: number): void {
-    this.extend((bytes * SECOND) / SLOWEST_BYTES_PER_SECOND);
+    const lineTime = (bytes * SECOND) / SLOWEST_BYTES_PER_SECOND;
+    // A backlog of small messages has no fragments. Its slow link would count as fast, and not survive a stall of 3 s.
+    if (this.silentSince !== NEVER) this.delay.addFrameGap(this.waited, lineTime);
+    this.extend(lineTime);
   }
 
   /** Restart the timeouts of PING and LEAVE, which may be queued behind more DATA. */
@@ -150,6 +153,7 @@ export class Liveness {
     const isPrompt = this.hasToken() && !this.backoff.isTransferring && roundTrip < this.silenceTimeout / 3;
     if (isClean) this.delay.addRoundTrip(roundTrip);
     if (isClean || isPrompt) this.backoff.extra = 0;
+    this.delay.frameGap /= 2;
     this.backoff.ponged();
     this.hasPongSinceProgress = true;
     this.since.ping = NEVER;
@@ -220,9 +224,14 @@ export class Liveness {
     return this.delay.allowance + Math.max(this.backoff.extra, this.patience.extra(this.silentSince));
   }
 
+  /** The time for which an answer has been outstanding without any frame. */
+  private get waited(): number {
+    return this.context.now - Math.max(this.silentSince, this.receivedAt);
+  }
+
   /** The time for which a station may answer nothing at all. A narrow link needs many round trips for one fragment. */
   private get silenceTimeout(): number {
-    const withToken = FAILOVER_TIMEOUT + 16 * this.delay.shortest + 8 * this.delay.gap;
+    const withToken = FAILOVER_TIMEOUT + 16 * this.delay.shortest + 8 * Math.max(this.delay.gap, this.delay.frameGap);
     return Math.min(ANSWER_TIMEOUT, this.hasToken() ? withToken : NEVER);
   }
 

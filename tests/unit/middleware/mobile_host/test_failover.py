@@ -104,6 +104,45 @@ def test_the_pace_of_a_download_counts_before_the_first_ping(rig):
     assert rig.sent(Ping) and silence(rig) == 3 * SECOND + (8 + 1) * 500 * MS
 
 
+def receive_small_frame(rig, number, after, size=1_500):
+    message = replace(item(1, 4 + number, number=number), body=bytes(size))
+    rig.receive(Msg(number - 2, number - 1, ((number - 1, message),)), after=after)
+
+
+@pytest.mark.parametrize("frames", [1, 5, 15])
+def test_a_slow_download_without_fragments_survives_a_stall(rig, frames):
+    """At 20 kbit/s, each frame takes 0.6 s, and the answers to DATA and PING wait behind all of them."""
+    attach(rig)
+    rig.submit()
+    for number in range(1, frames + 1):
+        receive_small_frame(rig, number, after=600 * MS)
+    assert silence(rig) == 3 * SECOND + 8 * 600 * MS
+
+
+@pytest.mark.parametrize(("gap", "size"), [(200 * MS, 1_500), (900 * MS, 1)], ids=["quick", "tiny"])
+def test_a_quick_or_tiny_frame_is_no_sign_of_a_slow_link(rig, gap, size):
+    attach(rig)
+    rig.submit()
+    receive_small_frame(rig, 1, after=gap, size=size)
+    assert silence(rig) <= 3 * SECOND
+
+
+def test_frames_that_delay_no_answer_are_no_sign_of_a_slow_link(rig):
+    attach(rig)
+    receive_small_frame(rig, 1, after=SECOND)
+    rig.submit()
+    assert silence(rig) == 3 * SECOND
+
+
+def test_each_pong_halves_the_gap_between_small_frames(rig):
+    attach(rig)
+    next_timer(rig)
+    receive_small_frame(rig, 1, after=600 * MS)
+    rig.receive(Pong(0))
+    rig.submit()
+    assert silence(rig) == 3 * SECOND + 8 * 300 * MS
+
+
 def test_a_wait_suspends_the_shorter_timeout(rig):
     attach(rig)
     rig.submit()

@@ -143,7 +143,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     fun fragmentPassed(isUpload: Boolean, continuesFrame: Boolean = false) {
         when {
             continuesFrame -> delay.addGap(context.now - receivedAt.toDouble())
-            silentSince.isFinite() -> delay.addGap(context.now - maxOf(silentSince, receivedAt.toDouble()))
+            silentSince.isFinite() -> delay.addGap(waited)
         }
         backoff.isTransferring = true
         if (isUpload) uplink.restartIfRunning()
@@ -152,7 +152,12 @@ internal class Liveness(private val context: Context, private val hasToken: () -
     }
 
     /** Extends the timeouts by the time for which this many bytes may have occupied the downlink. */
-    fun received(bytes: Int) = timeouts.forEach { it.extend(bytes * SECOND / SLOWEST_BYTES_PER_SECOND) }
+    fun received(bytes: Int) {
+        val lineTime = bytes * SECOND / SLOWEST_BYTES_PER_SECOND
+        // A backlog of small messages has no fragments. Its slow link would count as fast, and not survive a stall.
+        if (silentSince.isFinite()) delay.addFrameGap(waited, lineTime)
+        timeouts.forEach { it.extend(lineTime) }
+    }
 
     /** Restarts the timeouts of PING and LEAVE, which may be queued behind more DATA. */
     fun dataAnswered() {
@@ -180,6 +185,7 @@ internal class Liveness(private val context: Context, private val hasToken: () -
         val isPrompt = hasToken() && !backoff.isTransferring && roundTrip < silenceTimeout / 3
         if (isClean) delay.addRoundTrip(roundTrip)
         if (isClean || isPrompt) backoff.extra = 0.0
+        delay.frameGap /= 2
         backoff.ponged()
         hasPongSinceProgress = true
         ping.stop()
@@ -243,10 +249,13 @@ internal class Liveness(private val context: Context, private val hasToken: () -
 
     private val slack get() = delay.allowance + maxOf(backoff.extra, patience.extra(silentSince).toDouble())
 
+    /** The time for which an answer has been outstanding without any frame. */
+    private val waited: Double get() = context.now - maxOf(silentSince, receivedAt.toDouble())
+
     /** The time for which a station may answer nothing at all. A narrow link needs many round trips for a fragment. */
     private val silenceTimeout: Double
         get() {
-            val withToken = FAILOVER_TIMEOUT + 16 * delay.shortest + 8 * delay.gap
+            val withToken = FAILOVER_TIMEOUT + 16 * delay.shortest + 8 * maxOf(delay.gap, delay.frameGap)
             return if (hasToken()) minOf(ANSWER_TIMEOUT, withToken) else ANSWER_TIMEOUT
         }
 

@@ -71,6 +71,22 @@ class ClocksTest {
     }
 
     @Test
+    fun `a slow download without fragments survives a stall`() {
+        fun timeoutAfterFrame(gap: Long): Long = with(Device()) {
+            attach()
+            send()
+            flush()
+            pass(gap)
+            deliver(mailItem(1).copy(body = ByteArray(1_500)))
+            val start = core.context.now
+            while (flush().none { it is Ping }) passToDeadline()
+            core.host.liveness.overAt - start
+        }
+        assertEquals(3 * SECOND, timeoutAfterFrame(SECOND / 5))
+        assertEquals(7 * SECOND, timeoutAfterFrame(SECOND / 2))
+    }
+
+    @Test
     fun `a lifetime runs while the process does not`() {
         device.send(ttl = 60 * SECOND)
         device.wall += 45 * SECOND
