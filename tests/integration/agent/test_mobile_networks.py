@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
@@ -48,24 +49,35 @@ def port_of(endpoint):
 
 def test_slow_and_delayed_links_carry_everything_in_one_session(bench, open_agent):
     """Three links at once, to save time. Each large transfer outlasts a ping interval plus its timeout."""
-    bench.host_proxy("bob", "s1").shape(LinkProfile(up_bits_per_s=64_000, down_bits_per_s=64_000))
-    bench.host_proxy("cleo", "s1").shape(LinkProfile(down_bits_per_s=20_000, stall_every_s=12, stall_s=4))
-    bench.host_proxy("dan", "s1").shape(replace(WORST_CASE, jitter_s=0.1))
+    links = {
+        "bob": LinkProfile(up_bits_per_s=64_000, down_bits_per_s=64_000),
+        "cleo": LinkProfile(down_bits_per_s=20_000, stall_every_s=12, stall_s=4),
+        "dan": replace(WORST_CASE, jitter_s=0.1),
+    }
     ada = open_agent("ada")
     large, backlog = bench.rng.randbytes(160_000), [bench.rng.randbytes(750) for _ in range(60)]
     mail = {"bob": [large, b"behind it"], "cleo": backlog, "dan": [large[:5_000]]}
     for name, bodies in mail.items():
         assert [ada.send(name, body) for body in bodies][-1].wait(TIMEOUT_S) == "stored"
-    agents = {name: open_agent(name) for name in mail}
-    epochs = {}
-    for name, agent in agents.items():
-        agent.send("ada", mail[name][0])
-        epochs[name] = attached(agent).status["epoch"]
-    for name, agent in agents.items():
-        assert [agent.receive(90).body for _ in mail[name]] == mail[name]
-    replies = [ada.receive(90) for _ in agents]
+
+    def exchange(agent):
+        """Read the epoch when this host's transfers end. On an idle link, a stall of 4 s may cost a reconnect."""
+        bodies = mail[agent.name]
+        receipt = agent.send("ada", bodies[0])
+        epoch = attached(agent).status["epoch"]
+        assert [agent.receive(90).body for _ in bodies] == bodies
+        assert receipt.wait(90) == "stored"
+        assert agent.status["epoch"] == epoch, agent.name
+
+    with ThreadPoolExecutor(len(links)) as pool:
+        exchanges = []
+        for name, link in links.items():
+            bench.host_proxy(name, "s1").shape(link)  # the time to the first stall counts from here
+            exchanges.append(pool.submit(exchange, open_agent(name)))
+        for each in exchanges:
+            each.result()
+    replies = [ada.receive(90) for _ in links]
     assert {one.sender: one.body for one in replies} == {name: bodies[0] for name, bodies in mail.items()}
-    assert {name: agent.status["epoch"] for name, agent in agents.items()} == epochs
 
 
 def test_an_agent_learns_to_keep_a_nat_open(bench, open_agent):
