@@ -365,7 +365,7 @@ class Run:
     def _backlog(self) -> str:
         """Describe the backlog on disk at the first running station that has one."""
         for station in self._stations():
-            if (status := station.status()) and status["backlog"]["entries"]:
+            if (status := station.status()) and status["backlog"] and status["backlog"]["entries"]:
                 return f" (backlog at {station.id}: {status['backlog']['entries']:,})"
         return ""
 

@@ -58,7 +58,7 @@ class Station(LocalStation):
     def serves(self) -> bool:
         """Return whether the station is running and accepts hosts."""
         status = self.status()
-        return status is not None and bool(status["group"]["serving"])
+        return bool(status and status["group"] and status["group"]["serving"])
 
     def freeze(self) -> None:
         """Suspend the process with SIGSTOP."""

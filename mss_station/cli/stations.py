@@ -152,13 +152,13 @@ def list_stations(options: argparse.Namespace) -> str:
 
 def _runtime_fields(slot: int, status: Json | None) -> Json:
     """Return the fields about `slot` that only a running station knows. Unknown or inapplicable ones are None."""
-    if status is None:
-        return dict.fromkeys(("linked", "end", "waits_for", "guarded", "obstacles"))
-    group = status["group"]
+    linked = None if status is None else {link["slot"]: bool(link["linked"]) for link in status["links"]}.get(slot)
+    if status is None or (group := status["group"]) is None:
+        return {"linked": linked, **dict.fromkeys(("end", "waits_for", "guarded", "obstacles"))}
     end = next((end for end in group["ended"] if end["slot"] == slot), None)
     own = slot == status["station"]["slot"]
     return {
-        "linked": {link["slot"]: bool(link["linked"]) for link in status["links"]}.get(slot),
+        "linked": linked,
         "end": None if end is None else "final" if end["cut"] is not None else "closed",
         "waits_for": None if end is None else end["waits_for"],
         "guarded": None if end is None else end["guarded"],

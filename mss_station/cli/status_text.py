@@ -20,7 +20,7 @@ _STREAM_KEYS: Final = ("stored", "delivered", "waiting", "stable", "known", "flo
 def format_status(status: Json, *, all_hosts: bool) -> str:
     """Return the summary lines, followed by the tables that have rows."""
     head = [*_station_lines(status), *_peer_lines(status["links"])]
-    if status["store"]["state"] == "closed":  # the other sections would describe an empty station
+    if status["store"]["state"] == "closed":  # most other sections are null
         head.append("the store is closed, so hosts, messages and settings are unknown here; ask another station")
         return "\n\n".join(filter(None, ["\n".join(head), _links_table(status["links"])]))
     names = station_names(status)

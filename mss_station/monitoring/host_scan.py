@@ -17,6 +17,8 @@ SUMMARY_HOSTS: Final = 20
 """The longest list of hosts in a summary."""
 
 TOTALS: Final = ("attached", "absent", "attaching", "with_backlog", "with_token", "with_problems", "expired")
+HOST_SECTIONS: Final = ("host_totals", "attached", "expired_hosts", "pending", "records")
+"""The keys that a scan adds to the status."""
 
 
 class HostScan:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping
+from typing import Final
 
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topics import TopicRegistry
-from roamcast.mss_station.monitoring.host_scan import HostScan
+from roamcast.mss_station.monitoring.host_scan import HOST_SECTIONS, HostScan
 from roamcast.mss_station.monitoring.sampler import Sampler, or_none
 from roamcast.mss_station.net.listeners import Listeners
 from roamcast.mss_station.requests.host_status import HostStatusRequests
+from roamcast.mss_station.runtime.commit import CLOSED
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.store import Store
 from roamcast.mss_station.system.clock import utc_text
@@ -23,6 +25,14 @@ from roamcast.mss_station.system.scans import Scans
 from roamcast.transport.container_limits import memory_limit
 from roamcast.transport.sockets.accepted import can_measure_connections
 from roamcast.transport.sockets.file_limit import file_limit
+
+KNOWN_WITHOUT_STORE: Final = frozenset(
+    {
+        *("station", "slot", "links", "health", "uplinks", "store", "log", "wakeup", "counters"),
+        *("refused_keys", "connections_ended", "handshakes_failed", "channels_dropped"),
+    }
+)
+"""The sections that stay true while the store is closed. The others would describe an empty core, and are null."""
 
 
 class StatusReport:
@@ -72,7 +82,7 @@ class StatusReport:
 
     def _report(self, client: Client, request: Json) -> None:
         if request.get("group_only"):
-            client.answer({"ok": True, "status": self.collect_group()})
+            client.answer({"ok": True, "status": self._known(self.collect_group())})
         elif request.get("host") is not None:
             self._hosts.start(client, request, self._host_answer)
         else:
@@ -80,10 +90,23 @@ class StatusReport:
             self._scans.add(client, self._scan(client, scan))
 
     def _scan(self, client: Client, scan: HostScan) -> Iterator[None]:
-        while not scan.step(self._engine.core.inspect()):
+        while not self._is_closed and not scan.step(self._engine.core.inspect()):
             yield
-        status = scan.encode(self._collect(), self._registry.host_count())
-        client.answer_encoded(f'{{"ok": true, "status": {status}}}')
+        if self._is_closed:
+            client.answer({"ok": True, "status": self._known(self._collect() | dict.fromkeys(HOST_SECTIONS))})
+        else:
+            status = scan.encode(self._collect(), self._registry.host_count())
+            client.answer_encoded(f'{{"ok": true, "status": {status}}}')
+
+    @property
+    def _is_closed(self) -> bool:
+        return self._engine.committer.state == CLOSED
+
+    def _known(self, status: Json) -> Json:
+        """Return `status`, with None for each section that is unknown because the store is closed."""
+        if not self._is_closed:
+            return status
+        return {key: section if key in KNOWN_WITHOUT_STORE else None for key, section in status.items()}
 
     def _host_answer(self, number: int, host: Json) -> Json:
         core = self._engine.core.inspect()

@@ -43,7 +43,7 @@ with tempfile.TemporaryDirectory() as home, Backend() as backend, closing(Cluste
     for sleeper in sleepers:
         assert drained(sleeper) == ["waiting"]
     for station in group.stations:
-        until(lambda station=station: station.status()["backlog"]["entries"] == 0, "the backlog is deleted")
+        until(lambda at=station: (at.status()["backlog"] or {}).get("entries") == 0, "the backlog is deleted")
         until(lambda station=station: not station.admin.hosts.waiting(), "the acknowledgements have arrived")
     time.sleep(8)  # longer than it takes a station to count as cut off
     for sleeper in sleepers:

@@ -164,10 +164,17 @@ def test_a_store_locked_by_others_makes_hosts_wait(make_group: MakeGroup, until:
     running = group.start("s1")
     host = group.host(ann, 1)
     host.attach()
+    healthy = running.status()
     other = sqlite3.connect(group.path("s1") / "station.db", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     host.broadcast(1, b"one")
     until(lambda: running.status()["store"]["state"] == "closed")
+    closed = running.status()
+    assert closed.keys() == healthy.keys() and closed["station"] == healthy["station"]
+    assert closed["health"]["reason"] == "store_failed" and "lock" in closed["uplinks"]
+    for key in ("host_totals", "records", "attached", "backlog", "topics", "configuration", "catch_up", "group"):
+        assert closed[key] is None and healthy[key] is not None, key
+    assert main(["status", str(running.path)]) == main(["stations", "list", str(running.path)]) == 0
     waiting = group.host(ann, 1)
     waiting.hello(2, last_epoch=1)
     assert "lock" in waiting.receive(Wait).reason
