@@ -159,7 +159,7 @@ def _obstacles(snapshot: Snapshot) -> Iterator[tuple[Reason, str]]:
 
 def link_problem(peer: Peer) -> str:
     """Say why a peer is not up."""
-    if not peer.problem and (report := peer.report) is not None and report.reason:
+    if peer.is_linked and (report := peer.report) is not None:
         return f"{peer.id} is linked, but is not ready ({report.reason}): {report.text}"
     dialled = f" (dialling {peer.endpoint})" if peer.endpoint else ""
     return f"no link to {peer.id}: {peer.problem or 'no answer'}{dialled}"

@@ -151,7 +151,7 @@ function linkRow(peer) {
     cell.dataset.label = label;
     return cell;
   });
-  const link = peer.is_up === null ? "unknown" : peer.is_up ? "linked" : "down";
+  const link = peer.is_up === null ? "unknown" : peer.is_linked ? "linked" : "down";
   const state = peer.state === "active" ? link : `${link}, ${peer.state}`;
   return element("tr", "", element("td", "", peer.id), element("td", "", state), ...cells);
 }

@@ -111,6 +111,7 @@ def _page_data(snapshot: Snapshot | None, health: Health, *, is_current: bool) -
     data = None
     if snapshot is not None:
         data = {**asdict(snapshot), "counters": dict(snapshot.counters), "time_s": snapshot.taken_at / SECOND}
+        data["peers"] = [{**asdict(peer), "is_linked": peer.is_linked} for peer in snapshot.peers]
     group = group_view(snapshot, health, is_current=is_current)
     body = json.dumps({"health": health.to_json(), "group": group, "snapshot": data})
     return Response(HTTPStatus.OK, "application/json", body.encode())

@@ -95,6 +95,11 @@ class Peer:
     lacking: int | None = 0
     """The log entries that are kept because the peer has not stored them; None if only its gateway knows."""
 
+    @property
+    def is_linked(self) -> bool:
+        """Whether the link works. A peer whose store is closed is not up, but still reports why."""
+        return self.is_up or (not self.problem and self.report is not None and bool(self.report.reason))
+
 
 @dataclass(frozen=True, slots=True)
 class Hosts:

@@ -102,6 +102,9 @@ def test_a_locked_store_is_blamed_alone(tmp_path: Path, page: Page) -> None:
             for ask in (lambda: s3.admin.status(host="ada"), s3.admin.topics.activity):
                 with pytest.raises(NotNow, match="ask another"):
                     ask()
+            page.goto(group.urls["s1"])
+            expect_texts(page, ("Locked store at s3",))
+            expect(page.locator("#links td:nth-child(2)")).to_have_text(["linked", "linked"])
 
 
 def test_messages_for_hosts_are_counted_until_they_are_discarded(tmp_path: Path, page: Page) -> None:

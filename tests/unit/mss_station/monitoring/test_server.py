@@ -7,7 +7,7 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -20,7 +20,7 @@ from roamcast.mss_station.system.files import http_endpoint
 from roamcast.transport.errors import CannotBind
 from tests.support.fetching import fetch
 from tests.support.waiting import until
-from tests.unit.mss_station.monitoring.snapshots import snapshot
+from tests.unit.mss_station.monitoring.snapshots import READY, SOUTH, SOUTH_DOWN, snapshot
 
 
 @dataclass
@@ -67,6 +67,13 @@ def test_the_probes_follow_the_life_of_a_station(served: Served) -> None:
     served.now = STUCK_AFTER
     assert served.probes() == (503, 503)
     assert "\nroamcast_ready 0.0\n" in fetch(served.port, "/metrics").text
+
+
+def test_the_page_tells_a_linked_peer_with_a_closed_store_from_one_that_is_down(served: Served) -> None:
+    locked = replace(SOUTH, is_up=False, report=replace(READY, reason="store_failed", text="the store is locked"))
+    for peer, is_linked in ((SOUTH, True), (locked, True), (replace(locked, report=None), False), (SOUTH_DOWN, False)):
+        served.site.publish(snapshot(peers=(peer,)))
+        assert json.loads(fetch(served.port, "/page.json").text)["snapshot"]["peers"][0]["is_linked"] == is_linked
 
 
 @pytest.mark.parametrize(
