@@ -221,6 +221,7 @@ class Station:
             stack.callback(self._mailbox.close, "this station has stopped")
             join_files.check_not_half_replaced(self._path, self._local.config.info)
             stack.enter_context(damage.remembering(self._path, self._local.config.info))
+            stack.enter_context(datadir.remembering_end(self._path))
             self._warn_about_directory()
             self._open_observers(stack)  # first, so that probes are answered while a large store opens
             if not self._await_upgrade():
@@ -229,6 +230,7 @@ class Station:
             if engine is None:
                 return
             damage.unmark(self._path)
+            datadir.unmark_end(self._path)
             self._mailbox.open(engine.loop.wake)
             self.ready.set()
             if self._stopping:

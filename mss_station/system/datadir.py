@@ -2,6 +2,7 @@
 
 DIR/lock             held with flock by the one process that may change the directory
 DIR/went-back        marks a directory that was found to be an old copy
+DIR/membership-ended marks a station that has retired or was declared lost
 DIR/peers-seen.json  the latest boot of each peer that has linked to this station
 """
 
@@ -20,9 +21,16 @@ from types import TracebackType
 from typing import Final, Self
 
 from roamcast.middleware.peer_link.effects import Seen
-from roamcast.mss_station.errors import DirectoryInUse, StoreUnwritable, StoreWentBack
+from roamcast.mss_station.errors import DirectoryInUse, StationRetired, StoreUnwritable, StoreWentBack
 from roamcast.mss_station.system.files import STATION_FILE, replace_file
-from roamcast.mss_station.system.markers import LOCK_NAME, PEERS_SEEN_FILE, ROLLBACK_MARKER, is_locked, rollback_reason
+from roamcast.mss_station.system.markers import (
+    END_MARKER,
+    LOCK_NAME,
+    PEERS_SEEN_FILE,
+    ROLLBACK_MARKER,
+    is_locked,
+    rollback_reason,
+)
 from roamcast.transport.durable_files import OwnLock, sync_file, try_lock
 from roamcast.transport.errors import KeyFileError
 
@@ -43,6 +51,22 @@ def check_not_rolled_back(path: Path) -> None:
     if (reason := rollback_reason(path)) is not None:
         remedy = f"If you have since restored the newer files into this directory, remove {path / ROLLBACK_MARKER}"
         raise StoreWentBack(f"{path} is marked as rolled back and is left unchanged: {reason}. {remedy}")
+
+
+@contextmanager
+def remembering_end(path: Path) -> Iterator[None]:
+    """Mark the directory if the station stops because its membership has ended. A full disk prevents this."""
+    try:
+        yield
+    except StationRetired as error:
+        with suppress(KeyFileError):
+            replace_file(path / END_MARKER, f"{error}\n")
+        raise
+
+
+def unmark_end(path: Path) -> None:
+    """Remove the marker of an ended membership, if there is one."""
+    (path / END_MARKER).unlink(missing_ok=True)
 
 
 _log = logging.getLogger("roamcast.station")

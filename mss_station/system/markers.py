@@ -17,11 +17,13 @@ JOINING_FILE: Final = "joining.toml"
 ROLLBACK_MARKER: Final = "went-back"
 DAMAGE_MARKER: Final = "damaged"
 DOUBT_MARKER: Final = "in-doubt"
+END_MARKER: Final = "membership-ended"
+"""Says why the station is no longer a member. It serves only for advice: the store decides whether it may run."""
 DEVELOPMENT_MARKER: Final = "development"
 """Marks the directory of `mss-station dev`, which locks the file until its backend is up."""
 HOLDS_BACKUP: Final = "it holds the backup"
 """The start of the rollback marker that a restore writes. Any other shows that the old copy has been running."""
-STORE_MARKERS: Final = (ROLLBACK_MARKER, DAMAGE_MARKER, DOUBT_MARKER)
+STORE_MARKERS: Final = (ROLLBACK_MARKER, DAMAGE_MARKER, DOUBT_MARKER, END_MARKER)
 """The markers that describe a store, and are set aside with it."""
 
 
@@ -82,6 +84,8 @@ def how_to_start(path: Path) -> str:
     """Return the advice for a stopped station: the command that starts it, or the reason why that would fail."""
     if (reason := rollback_reason(path)) is not None:
         return f"it is marked as rolled back: {reason}"
+    if (reason := _read(path / END_MARKER)) is not None:
+        return f"it cannot be started again: {reason}"
     return damage_advice(path) or f"start it with: mss-station run {quoted(path)}"
 
 

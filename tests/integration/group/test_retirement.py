@@ -69,6 +69,8 @@ def test_a_station_is_retired_in_order_under_load(make_bench: Callable[..., Benc
     assert retire(bench, "s3") == expected
     assert third.wait_end(RETIRE_S) == 0, third.output()[-2000:]
     assert "s3 has been retired; station s1 has taken its place" in third.output()
+    advice = third.admin.health().text
+    assert "s3 has been retired" in advice and "mss-station run" not in advice
     wait_final(bench, "s3", "s1", "s2")
     for host in AWAKE:
         until(lambda host=host: attached_at(bench, host) in ("s1", "s2"), f"{host} is attached elsewhere")

@@ -20,6 +20,7 @@ from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.signing import Signer
 from roamcast.mss_station.config.stored import read_configuration
 from roamcast.mss_station.errors import StationRetired
+from roamcast.mss_station.monitoring.health import ask_health
 from roamcast.mss_station.runtime.bootstrap import open_store
 from roamcast.mss_station.setup.init import entry_writes, signed_entry
 from roamcast.mss_station.store import read_history, read_lan
@@ -271,6 +272,8 @@ def test_a_station_retired_in_its_absence_is_informed_and_stops(make_group: Make
     until(lambda: [link["id"] for link in group.running["s2"].status()["links"]] == ["s1"])
     error = group.start("s3").join()
     assert isinstance(error, StationRetired) and "ended the membership of s3" in str(error)
+    advice = ask_health(group.path("s3")).text
+    assert "ended the membership of s3" in advice and "mss-station run" not in advice
     assert WINDOW not in versions(group, "s1")
     assert any("links_of_retired_stations" in running.status()["counters"] for running in others)
     assert main(["config", "set", str(group.path("s1")), WINDOW, "9"]) == 0
