@@ -95,13 +95,6 @@ class TransactionalAgent(Agent):
             session = self._driver.core.session
             return self.name, session.outcomes.incarnation32, session.outbox.highest
 
-    def take_reused(self) -> list[MessageKey]:
-        """Return the keys that stations have refused as reused since the last call. `receipts` has only the newest."""
-        with self.lock:
-            outcomes = self._driver.core.session.outcomes
-            reused, outcomes.reused = outcomes.reused, {}
-            return [(self.name, *message) for message in reused]
-
     def backlog_condition(self) -> Callable[[], bool]:
         """Return a test for whether all that now waits at the station is acknowledged. Call it under the lock.
 

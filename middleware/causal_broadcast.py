@@ -86,7 +86,7 @@ class CausalDelivery:
         origin: int,
         copied: int,
         before: Callable[[Row], None] = lambda row: None,
-        is_hidden: Callable[[Row], bool] = lambda row: False,
+        is_hidden: Callable[[Row], bool | None] = lambda row: False,
     ) -> Iterator[Row]:
         """Give a position to every deliverable entry, and yield the entries in log order.
 
@@ -95,7 +95,8 @@ class CausalDelivery:
             copied: the highest of this station's own entries that has enough copies (`Settings.copies`). Later ones
                 wait.
             before: called just before an entry gets its position.
-            is_hidden: returns whether the entry that is about to get its position has no audience.
+            is_hidden: returns whether the entry that is about to get its position has no audience. If that is
+                not known yet, it returns None, and the stream waits for another call with it as `origin`.
         """
         ready = [origin]
         while ready:
@@ -110,8 +111,10 @@ class CausalDelivery:
                     if slot not in waiting:
                         waiting.append(slot)
                     break
+                if (hidden := is_hidden(row)) is None:
+                    break
                 before(row)
-                self.table.place(row, hidden=is_hidden(row))
+                self.table.place(row, hidden=hidden)
                 self.sent[slot] = max(self.sent[slot], row.n)
                 ready.extend(self._waiting.pop((slot, row.n), ()))
                 yield row

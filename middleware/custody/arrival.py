@@ -116,13 +116,14 @@ class Arrival:
         station = self.station
         hello = attempt.hello
         is_current = station.is_current(attempt.host_id)
+        has_reused = state.reused and state.reused_by(attempt.host_id.incarnation)
         if station.has_left(state.number):
             station.refuse(attempt.channel, "gone", "this host has left")
         elif station.is_replaced(attempt.host_id):
             refuse_replaced(station, attempt.channel, state.number, hello)
         elif is_current and hello.epoch <= state.epoch:
             station.send_to_host(attempt.channel, Stale(state.epoch))
-        elif is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor):
+        elif has_reused or (is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor)):
             self.reset(attempt)
         else:
             return False

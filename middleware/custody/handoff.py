@@ -289,8 +289,11 @@ class Handoff:
             return False  # only a BIND keeps the backlog from store format 4
         if enrolment is not None and enrolment.highest_epoch:
             return True
+        # Suppose that a device attaches elsewhere while this station is down, and is then reinstalled. Its JOIN may be
+        # written or arrive late, although all peers answer again. A BIND would then lose to the former device.
         return (
             enrolment is None
+            or (enrolment.is_resumed and bool(fifo.peers) and station.may_write)
             or station.was_frozen_since(station.now)
             or any(
                 not fifo.is_live(peer, station.now) or fifo.known[peer] > station.table.origins[peer].stored

@@ -97,7 +97,7 @@ class ProgressPublisher:
         if not record.session_epoch or not record.session_confirmed or record.legacy is not None:
             return None
         acked = acked_vector(station, record)
-        floor = self._sessions.reports.reported_part(state.number, acked)
+        floor = self._sessions.reports.reported_part(record, acked)
         if floor is not acked:
             station.touched[record] = None
         stage = Stage.COMPLETE if floor and floor is acked and state.stage is not Stage.COMPLETE else 0

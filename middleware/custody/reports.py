@@ -6,6 +6,9 @@ PROGRESS entry behind those reports raises the host's `reported` to that vector 
 
 An acknowledgement also covers the messages that the host was never given, so two rules keep `delivered` true. A message
 that may have expired gets no report at all. A session that omits messages opens only once these have their reports.
+
+An agent skips a message by the clock of the station that has sent it. No other station can know what that clock has
+shown, so only the same process marks a message with a lifetime.
 """
 
 from __future__ import annotations
@@ -15,18 +18,31 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import takewhile
 
-from roamcast.middleware.live.skew import SkewCheck
 from roamcast.middleware.model.delivery_log import REPORTED
+from roamcast.middleware.model.host_frames import Hello
 from roamcast.middleware.model.host_state import HostProgress
 from roamcast.middleware.model.reports import Outcome, Report
-from roamcast.middleware.model.rows import HostId, Kind, Row, Vector, covers, entry, has_expired, minimum, raised
+from roamcast.middleware.model.rows import (
+    CLOCK_MAX,
+    HostId,
+    Kind,
+    Row,
+    Vector,
+    covers,
+    entry,
+    has_expired,
+    minimum,
+    raised,
+)
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import acked_vector
 
 CLOCK_MARGIN = SECOND
-"""The time before a message's expiry from which an agent may have skipped it, by the fastest clock of the group."""
+"""The time before a message's expiry from which an agent may have skipped it."""
+CLOCK_JITTER = CLOCK_MARGIN // 10
+"""The most by which the clock can fall behind its peak without counting as set back."""
 TICK_BUDGET = 1_000
 """The most entries that one tick reads, and so the most messages in one report."""
 SCAN_COST = 8
@@ -43,6 +59,8 @@ class _Scan:
     upto: Vector
     expired_by: int
     """The UTC time up to which a lifetime counts as over."""
+    unwatched: Vector
+    """The entries whose lifetime counts as over in any case."""
     position: int | None = None
     """The last log position that has been read, once the scan has begun."""
 
@@ -50,9 +68,10 @@ class _Scan:
 class Reports:
     """The reports that one station writes."""
 
-    def __init__(self, station: StationState, skew: SkewCheck) -> None:
+    def __init__(self, station: StationState) -> None:
         self.station = station
-        self._skew = skew
+        self.clock_base = -CLOCK_MAX
+        """The highest value of the UTC clock minus the monotonic clock, since the former was last set back."""
         self._unreported = station.unreported
         self._written: dict[int, Vector] = {}
         """By host, the `reported` in this station's own entries, which may still wait for their second copy."""
@@ -64,40 +83,71 @@ class Reports:
         self._numbers: dict[tuple[HostId, Outcome, int], list[int]] = {}
         """The sequence numbers for this tick's reports, by sender, outcome and tag."""
 
+    # ---- the clocks that agents follow ----
+
+    def clock_changed(self, base: int) -> None:
+        """Note that the UTC clock minus the monotonic clock is above `clock_base`, or `CLOCK_JITTER` below it."""
+        if base < self.clock_base:
+            for record in self.station.all_records():
+                record.clock_base = max(record.clock_base, self.clock_base)
+        self.clock_base = base
+
+    def welcomed(self, record: Record, hello: Hello, reading: int) -> None:
+        """Note that a session opens, whose WELCOME gives the agent the time `reading`."""
+        # Suppose that the clock of station A jumps past a message's expiry, so that its host skips the message. A fails
+        # before any peer has measured the jump, and the host's acknowledgement arrives here. By every clock that this
+        # station knows, the message is still fresh. A itself knows no better once it has restarted.
+        if record.unwatched is None or record.clock_base > self.clock_base + CLOCK_JITTER:
+            is_base_exact = hello.token is not None or not (hello.last_epoch or record.spool)
+            record.unwatched = record.stream.base if is_base_exact else self.station.vector()
+        record.clock_base = reading - self.station.now
+
     # ---- stating outcomes ----
 
     def acknowledged(self, record: Record) -> None:
         """Report what the record's host has acknowledged. The delay lets many hosts share the entries."""
         if record.host_id.number in self._unreported.newest:
-            delay = self.station.settings.handoff_retry
-            self.require(record.host_id.number, acked_vector(self.station, record), Outcome.DELIVERED, delay)
+            self._mark(record, acked_vector(self.station, record), self.station.settings.handoff_retry)
 
-    def reported_part(self, host: int, floor: Vector) -> Vector:
-        """Return as much of an acknowledged `floor` as may be published. The rest is reported first.
+    def reported_part(self, record: Record, floor: Vector) -> Vector:
+        """Return as much of the record's acknowledged `floor` as may be published. The rest is reported first.
 
         The other stations can then rely on it that a floor beyond `reported` stems from an expiry.
         """
-        if not self.require(host, floor, Outcome.DELIVERED):
+        host = record.host_id.number
+        if host not in self._unreported.newest or not self._mark(record, floor, 0):
             return floor
         return minimum(floor, self._known(host))
 
-    def require(self, host: int, upto: Vector, outcome: Outcome, delay: int = 0) -> bool:
-        """Give `outcome` to the host's unreported messages that `upto` covers. Return whether there may be any."""
+    def _mark(self, record: Record, acked: Vector, delay: int) -> bool:
+        if record.unwatched is None:
+            base, unwatched = self.clock_base, acked
+        else:
+            base, unwatched = max(self.clock_base, record.clock_base), record.unwatched
+        scan = _Scan(Outcome.DELIVERED, acked, self.station.now + base + CLOCK_MARGIN, unwatched)
+        return self._schedule(record.host_id.number, scan, delay)
+
+    def require(self, host: int, upto: Vector, outcome: Outcome) -> None:
+        """Give an `outcome` other than `DELIVERED` to the host's unreported messages that `upto` covers."""
+        self._schedule(host, _Scan(outcome, upto, self.station.wall + CLOCK_MARGIN, ()), 0)
+
+    def _schedule(self, host: int, scan: _Scan, delay: int) -> bool:
+        """Queue a scan if it may find an unreported message of the host, and return whether it may."""
         station = self.station
-        if not self._unreported.may_cover(upto, host, self._written.get(host, ())):
+        if not self._unreported.may_cover(scan.upto, host, self._written.get(host, ())):
             return False
         if host not in self._scans:
             self._scans[host] = []
             self._turns.append(host)
         scans = self._scans[host]
-        if scans and scans[-1].outcome is outcome:
-            if covers(scans[-1].upto, upto):
+        if scans and (last := scans[-1]).outcome is scan.outcome:
+            if covers(last.upto, scan.upto):
                 return True
-            if scans[-1].position is None:
-                upto = raised(scans.pop().upto, upto)
-        # An agent goes by the clock of its station, which may have been another one, or may have been set back since.
-        expired_by = max(self._skew.group_clock(), self._skew.recent_clock()) + CLOCK_MARGIN
-        scans.append(_Scan(outcome, minimum(upto, station.vector()), expired_by))
+            if last.position is None and last.unwatched == scan.unwatched:
+                scan.upto, scan.expired_by = raised(last.upto, scan.upto), max(last.expired_by, scan.expired_by)
+                scans.pop()
+        scan.upto = minimum(scan.upto, station.vector())
+        scans.append(scan)
         if self._due is None or station.now + delay < self._due:
             self._due = station.now + delay
         return True
@@ -162,7 +212,7 @@ class Reports:
             is_due = row.asks and duplicates.covers(scan.upto, row) and not duplicates.covers(known, row)
             # An agent acknowledges an expired message without showing it. A report of that would also let a sender
             # probe for a host's presence unnoticed.
-            if is_due and not has_expired(duplicates.earliest_expiry(row), scan.expired_by):
+            if is_due and not (row.expires and self._may_be_skipped(row, scan)):
                 # A station that has refused a duplicate of the message leaves it out of the host's stream.
                 outcome = Outcome.UNKNOWN if duplicates and duplicates.was_refused(row) else scan.outcome
                 report = HostId(row.host, row.incarnation), outcome, row.timestamp
@@ -170,6 +220,10 @@ class Reports:
             if count == limit:
                 break
         return count
+
+    def _may_be_skipped(self, row: Row, scan: _Scan) -> bool:
+        """Return whether a message with a lifetime may have expired at the agent, perhaps as another entry."""
+        return has_expired(row.expires, scan.expired_by) or self.station.duplicates.covers(scan.unwatched, row)
 
     def _entries(self, host: int, scan: _Scan, known: Vector) -> Iterator[Row]:
         """Yield the rest of the scan's part of the host's queue: from the end of `known` to the end of `upto`."""

@@ -2,7 +2,7 @@
 
 A *collection* runs every `collect_interval` (5 s) or `collect_rows` (10,000) entries, in this order:
 
-1. Publish the progress of this station's hosts, check the new duplicates (`custody.reuse`), and renew its GC watermark.
+1. Publish the progress of this station's hosts, and renew its GC watermark.
 2. Compute which settled entries no host needs (`custody.retention_limits`).
 3. Take the oldest entries out of the message table. One that is still needed moves to the backlog once it is
    `spool_grace` old; until then it stays, together with all later ones.
@@ -27,7 +27,6 @@ from roamcast.middleware.custody.floors import FloorCache
 from roamcast.middleware.custody.holders import FullQueues
 from roamcast.middleware.custody.progress import ProgressPublisher
 from roamcast.middleware.custody.retention_limits import RetentionLimits
-from roamcast.middleware.custody.reuse import ReusedNumbers
 from roamcast.middleware.custody.round_robin import RoundRobinScan
 from roamcast.middleware.custody.waiting import WaitingSurvey
 from roamcast.middleware.custody.watermark import Watermark
@@ -65,9 +64,7 @@ class Retention:
         bodies: Bodies,
         quotas: Quotas,
         waiting: WaitingSurvey,
-        reuse: ReusedNumbers,
     ) -> None:
-        self._reuse = reuse
         self.station = station
         self._progress = progress
         self._watermark = watermark
@@ -135,7 +132,6 @@ class Retention:
             self._old = self._marks.popleft()[1]
         for _ in self._progress.publish_touched():
             yield TICK_BUDGET
-        yield from self._reuse.check()
         self._watermark.renew()
         self._watermark.announce()
         settled = self._watermark.settle()

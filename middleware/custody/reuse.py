@@ -1,118 +1,202 @@
-"""Finding the duplicates that are other messages, because a restored sender has used a sequence number twice.
+"""Telling a duplicate from a *twin*: another message to which a restored sender has given the same sequence number.
 
 A station normally answers an old copy of a host's state with RESET. It cannot if the host has sent its later messages
-at a station that is down or cut off. The host then gives their numbers to new messages, and each of those counts as a
-duplicate of an old one when the stations meet again. Its recipients may never get it, although its receipt is `stored`.
+at a station that is down or cut off, because such a HELLO looks like any other in a failover. The host then gives
+their numbers to new messages. The number alone therefore does not make an entry a duplicate.
 
-Each collection therefore compares the new duplicates with their first entries, before any of them can be deleted. If
-they differ, the station appends a refusal of that number, which corrects the sender's receipt.
+Before an entry with a known number gets its position, the station finds the earlier entries with that key and compares
+their content. They are concurrent with it, and so neither settled nor deleted. No index leads to them, because it would
+cost every message. Instead, one search serves all waiting entries, and their streams wait while it takes several ticks.
+
+A twin is delivered like any message. Its sender must continue as a new incarnation, and a host that gets both messages
+is notified of a gap, because its application may drop the second one as a repeat.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection
+from dataclasses import replace
+from typing import NamedTuple
+from zlib import crc32
 
-from roamcast.middleware.model.host_frames import REUSED_REFUSAL
+from roamcast.middleware.custody.sessions import Sessions
+from roamcast.middleware.model.backlog import EVERYBODY, audience_of
+from roamcast.middleware.model.host_frames import NoSession
+from roamcast.middleware.model.host_state import Reused
 from roamcast.middleware.model.rows import (
     MESSAGE_KINDS,
-    REFUSAL_KINDS,
     STATION_KINDS,
-    TOPIC_KINDS,
+    SUBSCRIPTION_KINDS,
     Item,
     Kind,
     MessageId,
     Row,
+    wildcard_of,
 )
+from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state.duplicates import Key
+from roamcast.middleware.state.registry import NUMBERS_KEPT
 from roamcast.middleware.state.station import StationState
 
 PAGE = 200
-ROW_COST = 10
-"""The cost of reading an entry from the backlog, in the units of `custody.retention`."""
+TICK_BUDGET = 20_000
+"""The most entries in memory that one tick searches."""
+BACKLOG_COST = 20
+"""The cost of an entry in the backlog, in those entries."""
+CLASHES_FROM = 1 << 48
+"""The lowest `HostState.clash`. The other causes in `HostState.lossy` are smaller."""
+
+
+def checksum(destination: str, body: bytes) -> int:
+    """Return what a refusal keeps of a message to a host or topic ("" for a broadcast). It is never 0."""
+    return crc32(body, crc32(destination.encode() + b"\0")) + 1
+
+
+class _Content(NamedTuple):
+    """All that is the same in two accepted entries of one message. None stands for a part that this station lacks."""
+
+    kind: Kind
+    """`TOPIC` for any message on a topic, and `SUB` for any change of a subscription."""
+    destination: str | None
+    body: bytes | None
+    tag: int
 
 
 class ReusedNumbers:
-    """The comparison at one station."""
+    """The search and the comparison at one station."""
 
-    def __init__(self, station: StationState, decode_item: Callable[[bytes], Item]) -> None:
+    def __init__(self, station: StationState, sessions: Sessions, decode_item: Callable[[bytes], Item]) -> None:
         self.station = station
+        self._sessions = sessions
         self._decode_item = decode_item
-        origins = station.table.origins
-        self.unchecked: list[MessageId] = [
-            (one.slot, one.n) for one in station.duplicates if one.n > origins[one.slot].settled
-        ]
-        """The duplicates that have yet to be compared."""
+        self.found: dict[Key, list[MessageId]] = {}
+        """By key of a waiting entry, the delivered entries up to `_position` that have it and are not duplicates."""
+        self._position = 0
+        self._budget = TICK_BUDGET
+        self._notified: set[tuple[int, int, int]] = set()
+        """The clashes and pairs of audiences for which this search has prepared the gaps."""
 
-    def check(self) -> Iterator[int]:
-        """Compare the new duplicates, yielding the cost of each step. None is left unless the station cannot write."""
-        station = self.station
-        while self.unchecked and station.may_write:
-            wanted: dict[Key, list[MessageId]] = {}
-            unchecked, self.unchecked = self.unchecked, []
-            for message in unchecked:
-                if (key := station.duplicates.key_of(message)) is not None:
-                    wanted.setdefault(key, []).append(message)
-            for page in self._unsettled():
-                for first in page:
-                    if (key := (first.host, first.incarnation, first.number)) in wanted and self._is_first(first):
-                        self._compare(first, wanted.pop(key))
-                        yield 2 * ROW_COST
-                if not wanted:
-                    break
-                yield len(page) * (1 if page and (page[0].position or 0) >= station.table.first_logged else ROW_COST)
+    def renew(self, *, is_awaited: bool) -> None:
+        """Renew the budget for another tick, and end the search unless a stream waits for it."""
+        self._budget = TICK_BUDGET
+        if not is_awaited:
+            self.found, self._notified = {}, set()
 
-    def _unsettled(self) -> Iterator[list[Row]]:
-        """Yield pages of the entries that may not be settled. A first entry is usually among the newest or oldest."""
-        table, queues = self.station.table, self.station.queues
-        for start in range(table.first_logged, table.last_position + 1, PAGE):
-            yield [row for row in map(table.row_at, range(start, start + PAGE)) if row is not None]
-        first = queues.first_position_beyond(tuple(table.vector("settled")), tuple(table.vector("floor")))
-        after = table.first_logged if first is None else first - 1
-        while page := queues.backlog.following(after, PAGE):
-            after = page[-1].position
-            yield [stored.row for stored in page]
+    def twins_of(self, row: Row) -> list[Row] | None:
+        """Compare an undelivered entry whose number is known with the entries that have its key.
 
-    def _is_first(self, row: Row) -> bool:
-        return row.kind not in STATION_KINDS and row.id not in self.station.duplicates
+        Returns:
+            Those entries if it differs from all; an empty list if it is a duplicate; None if a later tick must go on.
+        """
+        key = row.host, row.incarnation, row.number
+        if key not in self.found:
+            self._begin()
+        twins, compared = [], 0
+        while True:
+            for message in self.found[key][compared:]:
+                if (earlier := self.station.table.find(*message)) is not None:
+                    if not self._differ(earlier, row):
+                        return []
+                    twins.append(earlier)
+            compared = len(self.found[key])
+            if self._position >= self.station.table.last_position:
+                return twins
+            if self._budget <= 0:
+                return None
+            self._search_page()
 
-    def _compare(self, first: Row, duplicates: list[MessageId]) -> None:
-        station = self.station
-        if first.kind in REFUSAL_KINDS or station.duplicates.was_refused(first) or not station.may_write:
-            return
-        others = (station.table.find(*message) for message in duplicates)
-        other = next((row for row in others if row is not None and self._differ(first, row)), None)
-        if other is not None and first.host in station.names:
-            name = station.names[first.host]
-            station.notice("warning", "host-reused-number", host=name, number=first.number)
-            sender = first.host, first.incarnation
-            station.write_row(
-                Kind.REFUSED,
-                *sender,
-                number=first.number,
-                sender_cursor=first.sender_cursor,
-                addressee=first.host,
-                body=REUSED_REFUSAL.encode(),
-            )
+    def _begin(self) -> None:
+        """Start a search for the keys of all waiting entries, at the first entry that is not settled."""
+        table = self.station.table
+        self.found = {(row.host, row.incarnation, row.number): [] for row in table.waiting()}
+        settled = tuple(table.vector("settled"))
+        archived = self.station.queues.first_position_beyond(settled, tuple(table.vector("floor")))
+        self._position = (archived or table.first_position_beyond(settled)) - 1
+
+    def _search_page(self) -> None:
+        station, table = self.station, self.station.table
+        after, boundary = self._position, table.first_logged - 1
+        if after < boundary:
+            page = station.queues.backlog.following(after, PAGE)
+            rows = [stored.row for stored in page if stored.position <= boundary]
+            self._position = page[-1].position if len(rows) == PAGE else boundary
+            self._budget -= BACKLOG_COST * len(page)
+        else:
+            self._position = min(after + PAGE, table.last_position)
+            rows = list(filter(None, map(table.row_at, range(after + 1, self._position + 1))))
+            self._budget -= self._position - after
+        for row in rows:
+            found = self.found.get((row.host, row.incarnation, row.number))
+            if found is not None and row.kind not in STATION_KINDS and row.id not in station.duplicates:
+                found.append(row.id)
 
     def _differ(self, one: Row, other: Row) -> bool:
         """Return whether two entries with one key are known to be different messages."""
-        if other.kind in REFUSAL_KINDS:
-            return False
-        if one.kind is not other.kind and not (one.kind in TOPIC_KINDS and other.kind in TOPIC_KINDS):
-            return True
-        # Two stations may have different numbers for one name, and this one may know only one of them.
-        if len({self._name_of_addressee(one), self._name_of_addressee(other)} - {None}) > 1:
-            return True
-        if one.kind not in MESSAGE_KINDS:
-            return False
-        if one.kind is Kind.MAIL and one.timestamp != other.timestamp:
-            return True
-        items = (self.station.table.with_payload(row).item for row in (one, other))
-        return len({self._decode_item(item).body for item in items if item is not None}) > 1
+        if one.kind is not Kind.REFUSED and other.kind is not Kind.REFUSED:
+            parts = zip(self._content(one), self._content(other), strict=True)
+            return any(a != b and a is not None and b is not None for a, b in parts)
+        # Suppose that the new message is refused, and that a station delivers the refusal first. Without the checksum,
+        # the forgotten message would pass for the refused one, and this station's hosts would never get it.
+        checksums = self._checksum(one), self._checksum(other)
+        return all(checksums) and checksums[0] != checksums[1]
 
-    def _name_of_addressee(self, row: Row) -> str | None:
-        station = self.station
+    def _checksum(self, row: Row) -> int:
+        """Return the `checksum` of the entry's message; 0 if it is unknown."""
+        if row.kind is Kind.REFUSED:
+            return row.timestamp
+        _, destination, body, _ = self._content(row)
+        return 0 if destination is None or body is None else checksum(destination, body)
+
+    def _content(self, row: Row) -> _Content:
+        # Names are compared, because two stations may have different numbers for one host or topic.
+        payload = self.station.table.with_payload(row).item
+        item = None if payload is None else self._decode_item(payload)
+        topic, body = (None, None) if item is None else (item.topic, item.body)
         if row.kind is Kind.MAIL:
-            return station.names.get(row.addressee)
-        name = station.topic_name(row.addressee)
-        return None if name.startswith("#") else name
+            return _Content(Kind.MAIL, self.station.names.get(row.addressee), body, row.timestamp)
+        if row.kind in SUBSCRIPTION_KINDS:
+            return _Content(Kind.SUB, topic, b"", 0)
+        return _Content(Kind.BROADCAST if row.kind is Kind.BROADCAST else Kind.TOPIC, topic, body, 0)
+
+    # ---- the consequences of a twin ----
+
+    def twin_placed(self, row: Row, twins: list[Row]) -> list[Write]:
+        """Make the sender and the hosts that get two of the messages attach again. Return the writes for that."""
+        station, registry = self.station, self.station.registry
+        station.notice("warning", "host-reused-number", host=station.name_of(row.host), number=row.number)
+        writes: list[Write] = []
+        if (state := registry.states.get(row.host)) is not None:
+            known = state.reused_by(row.incarnation) or [row.number]
+            reused = Reused(row.incarnation, min(known[0], row.number), max(known[-1], row.number))
+            others = [one for one in state.reused if one.incarnation != row.incarnation]
+            writes.append(registry.put(replace(state, reused=(*others, reused)[-NUMBERS_KEPT:])))
+        # Suppose that the forgotten messages go up to number 9, and that the sender has just queued its new message 3.
+        # If its session went on, the next UACK would confirm that message, which no station has.
+        for session in list(self._sessions.downlink.sessions_of(row.host)):
+            if session.host_id.incarnation == row.incarnation:
+                self._sessions.end(session.record, NoSession(), "the host has used a sequence number twice")
+        for twin in twins:
+            if row.kind in MESSAGE_KINDS and twin.kind in MESSAGE_KINDS:
+                writes += self._prepare_gaps(row, twin)
+        return writes
+
+    def _prepare_gaps(self, row: Row, twin: Row) -> list[Write]:
+        """Give each host in the audiences of both messages a gap, once for each incarnation of a sender."""
+        registry = self.station.registry
+        clash, audiences = CLASHES_FROM | row.incarnation % CLASHES_FROM, (audience_of(row), audience_of(twin))
+        if (clash, *audiences) in self._notified:
+            return []
+        self._notified.add((clash, *audiences))
+        fewer, more = sorted(map(self._hosts, audiences), key=len)
+        writes = []
+        for host in sorted(host for host in fewer if host in more and host != row.host):
+            if (state := registry.states.get(host)) is not None and state.clash != clash and clash not in state.lossy:
+                writes.append(registry.put(replace(state, clash=clash)))
+                self._sessions.announce_losses_of(host, "two messages for the host have one key")
+        return writes
+
+    def _hosts(self, audience: int) -> Collection[int]:
+        registry = self.station.registry
+        if audience <= EVERYBODY:
+            return registry.states if audience == EVERYBODY else (-audience,)
+        return {*registry.subscribers.get(audience, ()), *registry.subscribers.get(wildcard_of(audience), ())}

@@ -92,7 +92,7 @@ class Sessions:
         """The records of hosts that have moved here and confirmed their session. `ProgressPublisher` empties it."""
         self.evidence = RollbackEvidence(station)
         self.nameless = NamelessHosts(station)
-        self.reports = Reports(station, live.skew)
+        self.reports = Reports(station)
         self.undeliverable = Undeliverable(station, self.reports)
         self._announced: tuple[int, ...] = ()
         """The `View.lossy` for which the attached hosts were last made to attach again."""
@@ -122,7 +122,9 @@ class Sessions:
         # state is lost.
         station.save(record, *writes)
         station.send_to_host(channel, LinkOptions(station.settings.window_bytes, runs=True, properties=True))
-        station.send_to_host(channel, self._welcome(session, opening, ended))
+        welcome = self._welcome(session, opening, ended)
+        self.reports.welcomed(record, hello, welcome.reading)
+        station.send_to_host(channel, welcome)
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.hold(session)
         self.downlink.add(session)
@@ -169,10 +171,12 @@ class Sessions:
         return session
 
     def _losses(self, host: int) -> tuple[int, ...]:
-        """Return the losses that a host must be told of: `View.lossy`, and superseded numbers of its name."""
+        """Return the losses that a host must be told of: `View.lossy`, its name's superseded numbers, a clash."""
         station = self.station
         superseded = station.superseded.get(station.name_of(host), ()) if station.superseded else ()
-        return station.view.lossy + (() if host in superseded else superseded)
+        state = station.registry.states.get(host)
+        clashes = (state.clash,) if state is not None and state.clash else ()
+        return station.view.lossy + (() if host in superseded else superseded) + clashes
 
     def has_untold_loss(self, host: int) -> bool:
         """Return whether the host's replicated state lacks one of its `_losses`."""
@@ -180,11 +184,14 @@ class Sessions:
 
     def announce_superseded(self, name: str, number: int) -> None:
         """Report a gap to the host `name`, because the messages for its other number `number` were discarded."""
-        station = self.station
         self._add_loss(name, number)
-        for session in list(self.downlink.sessions_of(station.numbers.get(name, 0))):
-            if session.record.lossy != self._losses(session.host_id.number):
-                self.end(session.record, NoSession(), "another enrolment of the host had messages")
+        self.announce_losses_of(self.station.numbers.get(name, 0), "another enrolment of the host had messages")
+
+    def announce_losses_of(self, host: int, reason: str) -> None:
+        """Make the host attach again if its `_losses` have changed, because only WELCOME reports a gap."""
+        for session in list(self.downlink.sessions_of(host)):
+            if session.record.lossy != self._losses(host):
+                self.end(session.record, NoSession(), reason)
 
     def doubt_history(self, host: int, claim: int) -> bool:
         """Prepare a gap for a host that claims more than it was sent. Return whether it must be answered with RESET.

@@ -18,6 +18,7 @@ from itertools import chain, islice
 from roamcast.middleware.custody.expiry import Expiry, has_expired
 from roamcast.middleware.custody.isolation import Isolation
 from roamcast.middleware.custody.latency import DeliveryLatency
+from roamcast.middleware.custody.reuse import checksum
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
@@ -566,7 +567,8 @@ class Uplink:
         if kind is Kind.REFUSED:
             # Another station may accept this message with its timestamp, which must not outrank those of successors.
             station.merge_clock(timestamp)
-        if kind not in TOPIC_KINDS:
+            timestamp = self._checksum(frame)
+        elif kind not in TOPIC_KINDS:
             # A recipient that got the header and passed it on would ask for a report without knowing it.
             body, timestamp = self._split_request(body) if body.startswith(MARKER) else (body, 0)
         row = station.write_row(
@@ -583,6 +585,12 @@ class Uplink:
         if kind in REFUSAL_KINDS:
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
             station.send_to_host(session.channel, Rejected(session.epoch, frame.number, *row.id, body.decode()))
+
+    def _checksum(self, frame: Data | TopicData) -> int:
+        """Return the checksum of a message as another station would have stored it."""
+        if isinstance(frame, Data):
+            return checksum(frame.to or "", self._split_request(frame.body)[0])
+        return checksum(frame.topic, b"" if frame.kind in SUBSCRIPTION_KINDS else frame.body)
 
     def _postpone(self, session: HostSession, frame: Data | TopicData, needs_check: bool) -> None:
         """Let a message wait for a check or, if that has not helped, until the station is no longer behind."""

@@ -12,7 +12,6 @@ from roamcast.middleware.mobile_host.effects import Receipt
 from roamcast.middleware.mobile_host.optional_facts import Lost
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.state import FAILED_MAX, AgentImage, Failed, add_failure
-from roamcast.middleware.model.host_frames import REUSED_REFUSAL
 
 Numbered = tuple[int, int]
 """A message of this host: the low 32 bits of its incarnation, and its sequence number."""
@@ -25,8 +24,6 @@ class Outcomes:
         self.incarnation32 = image.incarnation & 0xFFFFFFFF
         self.exclusion = ""
         """The reason why the stations will never take the outbox; empty if they may."""
-        self.reused: dict[Numbered, None] = {}
-        """The messages refused with `REUSED_REFUSAL` since the start, which may be more than the state keeps."""
         self._failed = dict(image.failed)
         self._lost = image.lost_ranges
         self._outbox = outbox
@@ -39,11 +36,6 @@ class Outcomes:
             return
         self._save(Failed(self.incarnation32, receipt.number, receipt.state, receipt.reason))
         self._effects.emit(receipt)
-
-    def note_reused(self, message: Numbered) -> None:
-        """Save the refusal of a reused number. The rollback has often ended its incarnation by now."""
-        self.reused[message] = None
-        self._save(Failed(*message, "refused", REUSED_REFUSAL))
 
     def lose(self, first: int, last: int) -> None:
         """Save and emit that no station has the messages `first` to `last`, as far as their receipts were `stored`."""

@@ -34,7 +34,6 @@ from roamcast.middleware.model.host_frames import (
     EXPIRED,
     EXPIRED_REFUSAL,
     LIVE_BYTES_MAX,
-    REUSED_REFUSAL,
     Ack,
     Data,
     Heard,
@@ -62,7 +61,7 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD
 from roamcast.middleware.model.settings import MS, SECOND
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
-_SUB, _REFUSED = Kind.SUB, Kind.REFUSED  # reading a member of an enum is slow
+_SUB = Kind.SUB  # reading a member of an enum is slow
 _STAMPED_KINDS = (Kind.TOPIC, Kind.RETAINED)
 FRAME_OVERHEAD = 48
 ITEM_OVERHEAD = 16
@@ -352,8 +351,6 @@ class Session:
             sub = item if item.kind is _SUB else None
             if own:
                 self._own_message_received(item)
-            if item.kind is _REFUSED and item.body == REUSED_REFUSAL.encode():
-                self.outcomes.note_reused((item.incarnation32, item.number))
             inbox.put(position, item, own)
         if frame.last < before:
             return "bad frame"

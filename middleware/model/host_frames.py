@@ -37,11 +37,6 @@ EXPIRED: Final = "(expired)"
 """The recipient of the placeholder of a message that expired before it was sent. The placeholder uses up the message's
 sequence number. No host can have this name, so stations refuse it."""
 EXPIRED_REFUSAL: Final = f"not sent in time {EXPIRED}"
-REUSED_REFUSAL: Final = (
-    "the sender's state was restored while a station was unreachable, and has given two messages this key; this one "
-    "may not have arrived, so send it again"
-)
-"""The reason of a refusal that follows the receipt `stored`, and may reach only a later incarnation."""
 
 JOINED_AT = -(1 << 32)
 """The value of `Welcome.at` in the first session of an incarnation that replaces an older one. It is far below zero, so

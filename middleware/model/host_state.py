@@ -71,6 +71,14 @@ class EndedSub(NamedTuple):
     """True if the host has confirmed the notification, so that stations can forget the end."""
 
 
+class Reused(NamedTuple):
+    """The lowest and the highest sequence number that one incarnation has given to two messages."""
+
+    incarnation: int
+    first: int
+    last: int
+
+
 class Contender(NamedTuple):
     """A binding whose device may be the newest of its name (`state.contenders`)."""
 
@@ -159,7 +167,7 @@ class HostState:
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
     lossy: tuple[int, ...] = ()
     """The stations of `View.lossy` for which the host has been notified of a gap, or which predate its enrolment.
-    The superseded numbers of its name, which are larger than any slot, are listed likewise."""
+    The superseded numbers of its name, which are larger than any slot, and each `clash` are listed likewise."""
     joined_at: Vector = ()
     """The entries that the newest incarnation's station had delivered at the join; empty if that is not known.
     The acknowledgements of earlier incarnations count only up to here."""
@@ -177,6 +185,10 @@ class HostState:
     """When the newest incarnation was last heard, and what it has been sent (`state.contact`)."""
     reported: Vector = ()
     """The messages to this host that have their arrival reports in the log, if they ask (`state.unreported`)."""
+    reused: tuple[Reused, ...] = ()
+    """The last few incarnations that have given one number to two messages (`custody.reuse`)."""
+    clash: int = 0
+    """The cause of a gap for two messages to this host that have one key; 0 for none (`custody.reuse`)."""
 
     def __post_init__(self) -> None:
         if not self.joined_at:
@@ -186,6 +198,10 @@ class HostState:
     def has_expired(self) -> bool:
         """Whether the host has expired and not returned since."""
         return self.life % 2 == 1
+
+    def reused_by(self, incarnation: int) -> range:
+        """Return the sequence numbers that the incarnation may have given to two messages each."""
+        return next((range(one.first, one.last + 1) for one in self.reused if one.incarnation == incarnation), range(0))
 
     @property
     def read_at(self) -> int:
@@ -301,6 +317,7 @@ def pack_state(state: HostState) -> bytes:
     """
     added = [0, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
     added += [state.discarded_refusals, state.was_closed, state.stuck_since, state.contact.pack(), state.reported]
+    added += [state.reused, state.clash]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -336,10 +353,12 @@ def unpack_state(data: bytes) -> HostState:
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        omitted: list[Any] = [0, (), (), (), (), (), False, 0, (), ()]
+        omitted: list[Any] = [0, (), (), (), (), (), False, 0, (), (), (), 0]
         added += omitted[len(added) :]
-        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck, contact, reported = added
-        counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck)
+        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck, contact, reported, reused, clash = (
+            added
+        )
+        counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck, clash)
         _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
         if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
@@ -371,6 +390,8 @@ def unpack_state(data: bytes) -> HostState:
             stuck,
             Contact.unpack(_integers(contact)) if contact else NO_CONTACT,
             _integers(reported) if reported else (),
+            tuple(Reused(*_integers(one)) for one in reused) if reused else (),
+            clash,
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

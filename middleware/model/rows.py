@@ -171,7 +171,8 @@ class Row:
     """The delta-encoded timestamps of an entry in transit; None in the message table."""
     timestamp: int = 0
     """The timestamp that the agent set on a topic message, which is the same in every duplicate; 0 if `hlc` applies.
-    For a direct message, the `Report.tag` if it asks for an arrival report, and otherwise 0."""
+    For a direct message, the `Report.tag` if it asks for an arrival report, and otherwise 0. For REFUSED, the
+    `custody.reuse.checksum` of the refused message."""
     expires: int = 0
     """As in `Item`."""
 

@@ -6,27 +6,24 @@ vector that covers either covers the message.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from roamcast.middleware.model.backlog import NOBODY, BacklogMessage, Duplicate
+from roamcast.middleware.model.host_state import HostState
 from roamcast.middleware.model.rows import STATION_KINDS, Kind, MessageId, Row, Vector, entry
-from roamcast.middleware.model.settings import SECOND
-
-CLOCKS_APART = 600 * SECOND
-"""The most by which the times of two stations differ. Each uses its peers' time if its own is off by half of that."""
 
 Key = tuple[int, int, int]
-"""(host number, incarnation, sequence number): the identity of a message, whichever station accepted it."""
+"""(host number, incarnation, sequence number): the identity of a message, whichever station accepted it. Only a
+restored sender can give one key to two messages."""
 
 
 class Duplicates:
     """The duplicates whose first entry may still be in this station's log or backlog."""
 
-    def __init__(self, stored: Iterable[Duplicate]) -> None:
+    def __init__(self, stored: Iterable[Duplicate], states: Mapping[int, HostState]) -> None:
+        self._states = states
         self._by_id: dict[MessageId, Duplicate] = {}
         self._aliases: dict[Key, list[MessageId]] = {}
-        self.expiries: dict[MessageId, int] = {}
-        """The `Row.expires` of the duplicates that have been delivered since the start, if they ask for a report."""
         for duplicate in sorted(stored, key=lambda duplicate: duplicate.position):
             self.add(duplicate)
 
@@ -48,7 +45,6 @@ class Duplicates:
     def remove(self, message: MessageId) -> None:
         """Forget the duplicate with the id `message`."""
         duplicate = self._by_id.pop(message)
-        self.expiries.pop(message, None)
         key = (duplicate.host, duplicate.incarnation, duplicate.number)
         self._aliases[key].remove(message)
         if not self._aliases[key]:
@@ -63,19 +59,21 @@ class Duplicates:
         """Return whether `row` is a duplicate without an audience. A refusal always reaches the sender."""
         return row.id in self._by_id and row.kind is not Kind.REFUSED
 
+    def _aliases_of(self, key: Key) -> Sequence[MessageId]:
+        """Return the duplicates of the message `key`; none if two messages may have that key (`custody.reuse`)."""
+        # A duplicate does not show which of them it repeats. If it stood for both, a host that has got one message
+        # under the duplicate's id would miss the other. Without the alias, the host may get the first one twice.
+        aliases = self._aliases.get(key, ())
+        state = self._states.get(key[0]) if aliases else None
+        return () if state is not None and state.reused and key[2] in state.reused_by(key[1]) else aliases
+
     def has_alias(self, row: Row) -> bool:
         """Return whether a duplicate of the message `row` has been delivered."""
         return (row.host, row.incarnation, row.number) in self._aliases
 
-    def earliest_expiry(self, row: Row) -> int:
-        """Return a time before which no entry of a message that asks for a report expires; 0 if it has no lifetime."""
-        # Each station sets the expiry of its entry by its own clock, and a host may have been given any of them.
-        aliases = self._aliases.get((row.host, row.incarnation, row.number), ()) if row.expires else ()
-        return min([row.expires, *(self.expiries.get(alias, max(1, row.expires - CLOCKS_APART)) for alias in aliases)])
-
     def was_refused(self, row: Row | BacklogMessage) -> bool:
         """Return whether another station has refused the message `row`, which is not itself a refusal."""
-        aliases = self._aliases.get((row.host, row.incarnation, row.number), ())
+        aliases = self._aliases_of((row.host, row.incarnation, row.number))
         is_accepted = row.kind is not Kind.REFUSED and row.kind not in STATION_KINDS
         return is_accepted and any(self._by_id[alias].audience == NOBODY for alias in aliases)
 
@@ -85,7 +83,7 @@ class Duplicates:
 
     def covers_alias(self, vector: Vector, key: Key) -> bool:
         """Return whether `vector` covers a duplicate of the message `key`."""
-        return any(n <= entry(vector, slot) for slot, n in self._aliases.get(key, ()))
+        return key in self._aliases and any(n <= entry(vector, slot) for slot, n in self._aliases_of(key))
 
     def covers(self, vector: Vector, row: Row | BacklogMessage) -> bool:
         """Return whether `vector` covers the message `row`, under its own id or an alias."""

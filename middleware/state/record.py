@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from roamcast.middleware.model.effects import Channel
-from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem
+from roamcast.middleware.model.rows import HostId, MessageId, SpoolItem, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import UNKNOWN_POSITION, Legacy, RecordImage, RecordKey
 from roamcast.middleware.state.stream_state import StreamState
@@ -62,6 +62,8 @@ class Record:
     away_since: int = 0
     away_from: int = 0
     """The monotonic time at which the host's absence began."""
+    is_resumed: bool = False
+    """True if the record comes from the store or from a retired station."""
     last_heard_at: int = 0
     """The monotonic time of the last frame in the last session that has ended."""
 
@@ -76,6 +78,12 @@ class Record:
     """The ended subscriptions that the last WELCOME or UNSUBSCRIBED listed."""
     confirmed_subs: frozenset[MessageId] = frozenset()
     """The ended subscriptions that the host has confirmed, until that is published."""
+
+    # ---- changed by `custody.reports`, and not stored ----
+    unwatched: Vector | None = None
+    """The entries that the agent may have judged by a clock which this process does not know; None for all."""
+    clock_base: int = 0
+    """With `unwatched`, the highest reading that the agent may still follow, minus the monotonic clock."""
 
     # ---- changed by `custody.uplink` ----
     unanswered_acks: int = 0
@@ -129,6 +137,7 @@ class Record:
     def resume_absence(self, now: int, wall: int) -> None:
         """Time the absence of a host whose record comes from the store or from a retired station."""
         self.away_from, self.away_since = now, self.away_since or wall
+        self.is_resumed = True
 
     def correct_absence(self, base: int, lead: int) -> None:
         """Correct `away_since` if it was read from a clock that led by `lead`. `base` is UTC minus monotonic time."""

@@ -183,8 +183,8 @@ class StationState:
         self.committed_position = self.table.last_position
         """The end of the log when the current tick began, and so in the store."""
         self.queues = Queues(image.backlog)
-        self.duplicates = Duplicates(usable.duplicates.values())
         self.registry = Registry(own, usable, self.table)
+        self.duplicates = Duplicates(usable.duplicates.values(), self.registry.states)
         self.unreported = Unreported(self.table, image.backlog, self.registry, self.duplicates)
         self.retained = RetainedMessages(self.table, self.spools, usable)
         self.fifo = FifoEntity(own, self.view, settings, self.table, layout)

@@ -25,6 +25,7 @@ from roamcast.middleware.custody.failover import Failover
 from roamcast.middleware.custody.handoff import Handoff
 from roamcast.middleware.custody.migration import Migration
 from roamcast.middleware.custody.progress import ProgressPublisher
+from roamcast.middleware.custody.reports import CLOCK_JITTER
 from roamcast.middleware.custody.retention import Retention
 from roamcast.middleware.custody.reuse import ReusedNumbers
 from roamcast.middleware.custody.sessions import Sessions
@@ -145,13 +146,13 @@ class StationCore:
         self.progress = ProgressPublisher(station, self.sessions, self.migration)
         self.watermark = Watermark(station)
         waiting = WaitingSurvey(station, self.downlink, self.progress)
-        reuse = ReusedNumbers(station, decode_item)
         self.retention = Retention(
-            station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas, waiting, reuse
+            station, self.progress, self.watermark, self.expiry, self.bodies, self.quotas, waiting
         )
         self.drain = Drain(station, self.sessions, self.admission)
         self.group = Group(station)
         control = ControlEntries(station, self.sessions, self.expiry, self.watermark)
+        reuse = ReusedNumbers(station, self.sessions, decode_item)
         self._delivery = Delivery(station, self.sessions, self.admission, self.uplink, control, reuse)
         caches = (self.expiry, self.presence, self.quotas)
         self.forgetting = Forgetting(station, image.highest_forgotten, [part.forget for part in caches])
@@ -190,6 +191,9 @@ class StationCore:
             station.clock_jumped_at = now
         station.now = now
         station.wall = wall
+        reports = self.sessions.reports
+        if not 0 <= reports.clock_base - (wall - now) <= CLOCK_JITTER:
+            reports.clock_changed(wall - now)
         station.committed_position = station.table.last_position
         station.queues.committed()
         if station.next_tick:
@@ -768,6 +772,8 @@ class StationCore:
         self._watch.run_timers()
         self.uplink.slowed.run_timers()
         self.uplink.close_silent()
+        if self._delivery.reuse.found:
+            self._delivery.continue_search()
         self._delivery.run_own()
 
     def next_deadline(self) -> int | None:
@@ -777,7 +783,7 @@ class StationCore:
             return self.joining_station.next_deadline()
         if station.next_tick or self.places.has_work or self.subscriptions.has_ends or not station.queues.has_counted:
             return station.now
-        if self.subscriptions.denials.needs_check:
+        if self.subscriptions.denials.needs_check or self._delivery.searching:
             return station.now
         return earliest(
             self.reservation.next_deadline(),

@@ -57,7 +57,18 @@ class Delivery:
         self._admission = admission
         self._uplink = uplink
         self._control = control
-        self._reuse = reuse
+        self.reuse = reuse
+        self.searching: dict[int, None] = {}
+        """The streams whose next entry waits for the search of `custody.reuse`."""
+        self._twins: list[Row] | None = None
+        """For the entry that is being placed, `ReusedNumbers.twins_of` if its number is known; otherwise None."""
+
+    def continue_search(self) -> None:
+        """Give the search of `custody.reuse` another tick's budget, and deliver the entries that have waited for it."""
+        waiting, self.searching = self.searching, {}
+        self.reuse.renew(is_awaited=bool(waiting))
+        for origin in waiting:
+            self.run(origin)
 
     def run_and_admit(self) -> None:
         """Deliver this station's entries, and admit the hosts that waited for them, which may write further ones."""
@@ -93,10 +104,13 @@ class Delivery:
                 log_order(station, row)
                 station.persist(place)
                 self._downlink.placed(row)
-            elif self._is_duplicate(row):
-                self._duplicate_placed(row, place)
-            else:
+            elif self._twins is None:
+                station.registry.delivered[row.host, row.incarnation] = row.number
                 self._message_placed(row, place)
+            elif self._twins:
+                self._message_placed(row, place, *self.reuse.twin_placed(row, self._twins))
+            else:
+                self._duplicate_placed(row, place)
             if row.timestamp and row.asks:
                 self._sessions.undeliverable.placed(row)
             is_own_message = row.slot == station.own and row.kind not in STATION_KINDS
@@ -104,38 +118,44 @@ class Delivery:
                 del station.registry.entered[row.host, row.incarnation]
             self._live.placed()
 
-    def _is_duplicate(self, row: Row) -> bool:
-        """Return whether a message with this sender and sequence number has been delivered under another id."""
+    def _is_known(self, row: Row) -> bool:
+        """Return whether an entry with this sender and sequence number has been delivered under another id."""
         return row.number <= self.station.registry.delivered.get((row.host, row.incarnation), 0)
 
-    def _is_hidden(self, row: Row) -> bool:
-        """Return whether the entry is a duplicate that no host receives."""
+    def _is_hidden(self, row: Row) -> bool | None:
+        """Return whether the next entry is a duplicate that no host receives; None if that takes further ticks."""
+        if row.kind in STATION_KINDS or not self._is_known(row):
+            self._twins = None
+            return False
+        self._twins = self.reuse.twins_of(row)
+        if self._twins is None:
+            self.searching[row.slot] = None
+            return None
         # Suppose that station A accepts a message and fails, and that B refuses the resent copy because a permission
         # has changed. B may deliver A's entry first. If the refusal were then hidden like other duplicates, a sender
         # that has missed the REJECTED frame would keep the receipt `stored`, although some recipients may never get the
         # message.
-        return self._is_duplicate(row) and row.kind not in STATION_KINDS and row.kind is not Kind.REFUSED
+        return not self._twins and row.kind is not Kind.REFUSED
 
-    def _message_placed(self, row: Row, place: PlaceRow) -> None:
-        """Apply the first entry of a host's message."""
+    def _message_placed(self, row: Row, place: PlaceRow, *more: Write) -> None:
+        """Apply the first entry of a host's message, atomically with `more`."""
         station = self.station
         registry = station.registry
-        registry.delivered[row.host, row.incarnation] = row.number
         registry.changed_at[row.host] = place.position
         log_order(station, row)
         self._uplink.delivered(row)
         if row.kind is Kind.BROADCAST:
-            station.persist(place)
+            station.persist(place, *more)
         elif row.kind not in SUBSCRIPTION_KINDS:
-            station.persist(place, *self._retained(row))
+            station.persist(place, *more, *self._retained(row))
             self._downlink.placed(row)
         elif station.is_current(HostId(row.host, row.incarnation)):
             unexplained = self._subscriptions.unexplained.note(row)
-            station.persist(place, registry.put(after_change(registry.state(row.host), row)), *unexplained)
+            station.persist(place, *more, registry.put(after_change(registry.state(row.host), row)), *unexplained)
             self._downlink.placed(row)
             self._subscriptions.placed(row)
         else:
-            station.persist(place)
+            station.persist(place, *more)
 
     def _retained(self, row: Row) -> list[Write]:
         station = self.station
@@ -159,9 +179,6 @@ class Delivery:
         audience = NOBODY if is_refused else audience_of(row)
         duplicate = Duplicate(row.slot, row.n, place.position, *host_id, row.number, audience)
         station.duplicates.add(duplicate)
-        self._reuse.unchecked.append(row.id)
-        if row.expires and row.asks:
-            station.duplicates.expiries[row.id] = row.expires
         log_order(station, row)
         before = state = station.registry.state(row.host)
         if row.kind in (Kind.SUB, Kind.NOSUB) and station.is_current(host_id):

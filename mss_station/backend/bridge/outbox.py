@@ -23,7 +23,6 @@ from typing import Any, Final
 
 from roamcast.mh_agent import MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent
-from roamcast.middleware.model.host_frames import REUSED_REFUSAL
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge import bulk_index
 from roamcast.mss_station.backend.bridge.keys import key_text, read_key, storable
@@ -140,8 +139,6 @@ class Outbox:
         self._pending: dict[int, Receipt] = {}
         """The receipts of the pending rows, by id."""
         self._revised: set[MessageKey] = set()
-        self._reused: set[MessageKey] = set()
-        """The result of `take_reused`, until its rows are revised."""
         self._last_id_at_start = session.run("SELECT coalesce(max(id), 0) FROM roamcast.outbox")[0][0]
         """The highest id in the outbox when this session began. The rows up to it may come from a backup."""
         agent.on_rollback(self.mark_restored_unknown)
@@ -279,8 +276,6 @@ class Outbox:
                 self._pending[id] = self._receipt_of(text)
         self.record_receipts()
         failures = {receipt.key: receipt for receipt in self._late_failures() if receipt.key is not None}
-        self._reused = self._reused.difference(self._revised).union(self._agent.take_reused())
-        failures |= dict.fromkeys(self._reused, Receipt(state="refused", reason=REUSED_REFUSAL))
         self._revised &= failures.keys()
         for key, receipt in failures.items():
             if key not in self._revised:

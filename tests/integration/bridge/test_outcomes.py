@@ -206,7 +206,7 @@ def test_a_bulk_send_that_asks_for_all_is_marked_once_across_kills(backend):
 
 @pytest.mark.long
 @pytest.mark.parametrize("forgotten", [1, 3])
-def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(database, tmp_path, forgotten):
+def test_a_database_that_is_restored_during_a_partition_loses_no_message(database, tmp_path, forgotten):
     with LocalGroup(2) as group:
         group.enrol(["office", "ada", "bob"], "s1")
         backend = Backend(group, database, tmp_path, "office")
@@ -216,11 +216,10 @@ def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(databa
             backup = back_up(backend)
             group.sync()
             group.cut("s1", "s2")
-            bridge, ada = backend.bridge(), group.agent("ada", "s1")
+            bridge = backend.bridge()
             for number in range(forgotten):
                 ask(backend, "ada", f"forgotten{number}")
             assert bridge.stop() == 0
-            assert len(texts(ada, forgotten)) == forgotten
 
             restore(backend, backup)
             group.restore("office", "s2")
@@ -228,6 +227,8 @@ def test_a_database_that_is_restored_during_a_partition_marks_no_lost_row(databa
             backend.bridge()
             ask(backend, "bob", "same key")
             group.restore()
-            [(outcome, reason)] = backend.rows(1, "SELECT outcome, reason FROM roamcast.outbox WHERE state = 'refused'")
-            assert outcome in (None, "unknown", "refused") and "send it again" in reason
-            assert backend.rows(1, f"{OUTCOMES} AND outcome <> 'delivered'")
+            assert backend.rows(1, "SELECT 1 FROM roamcast.inbox WHERE kind = 'state_lost'")
+            assert texts(group.agent("ada", "s2"), forgotten) == [f"forgotten{n}" for n in range(forgotten)]
+            assert not backend.sql(f"{OUTCOMES} AND outcome = 'delivered'")
+            assert texts(group.agent("bob", "s1"), 1) == ["same key"]
+            assert backend.sql("SELECT state FROM roamcast.outbox") == [("stored",)]

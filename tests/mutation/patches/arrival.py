@@ -17,17 +17,27 @@ MUTANTS = (
     Mutant(
         "expired_counts_as_delivered",
         "A station reports a message that the agent has acknowledged in the application's place.",
-        Edit(REPORTS, "Reports._read", "has_expired(duplicates.earliest_expiry(row), scan.expired_by)", "False"),
+        Edit(REPORTS, "Reports._read", "self._may_be_skipped(row, scan)", "False"),
     ),
     Mutant(
-        "expiry_by_own_clock",
-        "A station decides by its own clock whether an agent may have skipped a message.",
-        Edit(REPORTS, "Reports.require", "max(self._skew.group_clock(), self._skew.recent_clock())", "station.wall"),
+        "other_clocks_trusted",
+        "A station decides by its own clock whether an agent has skipped a message that another process had sent.",
+        Edit(REPORTS, "Reports._may_be_skipped", "scan.unwatched", "()"),
     ),
     Mutant(
-        "expiry_of_one_entry",
-        "A station overlooks that the other entry of a resent message has expired.",
-        Edit(REPORTS, "Reports._read", "duplicates.earliest_expiry(row)", "row.expires"),
+        "set_back_forgotten",
+        "A station forgets what its clock has shown before it was set back.",
+        Edit(REPORTS, "Reports.clock_changed", "base < self.clock_base", "False"),
+    ),
+    Mutant(
+        "doubt_ignores_alias",
+        "A station overlooks that an agent may have skipped the other entry of a resent message.",
+        Edit(
+            REPORTS,
+            "Reports._may_be_skipped",
+            "self.station.duplicates.covers(scan.unwatched, row)",
+            "row.n <= entry(scan.unwatched, row.slot)",
+        ),
     ),
     Mutant(
         "refused_counts_as_delivered",

@@ -10,6 +10,33 @@ MUTANTS = (
         "Another message under a known sequence number passes for a duplicate.",
         Edit("middleware/custody/reuse.py", "ReusedNumbers._differ", "", "return False"),
     ),
+    Mutant(
+        "refusal_hides_twin",
+        "A refusal counts as the first entry of any message with its number.",
+        Edit("middleware/custody/uplink.py", "Uplink._checksum", "", "return 0"),
+    ),
+    Mutant(
+        "twin_sender_continues",
+        "A sender that has used a number twice keeps its incarnation.",
+        Edit(
+            "middleware/custody/arrival.py", "Arrival._refuse", "state.reused_by(attempt.host_id.incarnation)", "False"
+        ),
+    ),
+    Mutant(
+        "twins_without_gap",
+        "A host gets two messages with one key, and no notice.",
+        Edit("middleware/custody/reuse.py", "ReusedNumbers._prepare_gaps", "", "return []"),
+    ),
+    Mutant(
+        "alias_covers_twin",
+        "A duplicate stands for both messages that have its key.",
+        Edit("middleware/state/duplicates.py", "Duplicates._aliases_of", "key[2] in state.reused_by(key[1])", "False"),
+    ),
+    Mutant(
+        "restart_rules_out_rival",
+        "An enrolling station binds a first device without a join order, although it has been down.",
+        Edit("middleware/custody/handoff.py", "Handoff._may_have_rival", "enrolment.is_resumed", "False"),
+    ),
     # The resume token.
     Mutant(
         "resume_at_acked",
@@ -183,7 +210,7 @@ MUTANTS = (
     Mutant(
         "no_dedup",
         "A message that two stations have accepted is delivered twice.",
-        Edit("middleware/station/delivery.py", "Delivery._is_duplicate", "", "return False"),
+        Edit("middleware/station/delivery.py", "Delivery._is_known", "", "return False"),
     ),
     Mutant(
         "no_alias",

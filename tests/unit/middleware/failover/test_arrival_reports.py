@@ -20,6 +20,7 @@ from tests.unit.middleware.failover.device import Device
 from tests.unit.middleware.failover.group import COLLECTED, Group, entries, nothing
 from tests.unit.middleware.failover.operations import erase, lose
 
+HOUR = 3_600 * SECOND
 MARKED = 2 * SECOND
 """The time from an application's acknowledgement to its mark, without delays on links and disks."""
 
@@ -256,23 +257,90 @@ def test_a_message_that_has_expired_gets_no_report(net, hosts, waited):
     assert (ada.got, outcomes(backend)) == (["fresh"], {2: "delivered"})
 
 
-@pytest.mark.rules("expiry_by_own_clock")
-def test_a_message_that_a_faster_clock_has_expired_gets_no_report(net, hosts):
+def skip_by_a_jump(net, backend, ada):
+    """Let ada skip a message at station 2, whose clock jumps past its expiry. No station hears the acknowledgement."""
+    net.skews[2] = 5 * HOUR
+    ada.do(lambda core: core.session.ping())
+    ada.misses = (Ack,)
+    ask(backend, "ada", "skipped", ttl=4 * HOUR)
+    backend.send("next", to="ada")
+    assert ada.got == ["next"]
+
+
+@pytest.mark.rules("other_clocks_trusted")
+@pytest.mark.parametrize("then", ["fails", "restarts", "hands over"])
+def test_a_jump_that_no_peer_has_measured_causes_no_mark(net, hosts, then):
+    backend, ada = hosts
+    skip_by_a_jump(net, backend, ada)
+    ada.suspend()
+    ada.misses = ()
+    if then != "hands over":
+        net.kill(2)
+    if then == "restarts":
+        net.skews[2] = 0
+        net.start(2)
+    ada.move(2 if then == "restarts" else 3)
+    ask(backend, "ada", "fresh", ttl=HOUR)
+    net.wait_for(lambda: 3 in outcomes(backend))
+    assert (ada.got, outcomes(backend)) == (["next", "fresh"], {3: "delivered"})
+
+
+@pytest.mark.rules("set_back_forgotten")
+@pytest.mark.parametrize("reconnects", [False, True])
+def test_a_clock_that_is_set_back_causes_no_mark(net, hosts, reconnects):
+    backend, ada = hosts
+    skip_by_a_jump(net, backend, ada)
+    net.skews[2] = 0
+    if reconnects:
+        ada.suspend()
+        ada.misses = ()
+        net.run(SECOND)
+        ada.move(2)
+    ada.misses = ()
+    ask(backend, "ada", "lasting")
+    net.wait_for(lambda: 3 in outcomes(backend))
+    assert outcomes(backend) == {3: "delivered"}
+
+
+def test_a_message_with_a_lifetime_is_marked_after_a_reconnect_to_the_same_station(net, hosts):
+    backend, ada = hosts
+    ada.acknowledges = False
+    ask(backend, "ada", ttl=HOUR)
+    ada.suspend()
+    ada.acknowledge()
+    ada.move(2)
+    net.wait_for(lambda: outcomes(backend) == {1: "delivered"}, MARKED)
+
+
+def test_a_message_with_a_lifetime_is_marked_after_waiting_for_a_host_that_moves(net, hosts):
     backend, ada = hosts
     ada.suspend()
-    ask(backend, "ada", "stale", ttl=15 * SECOND)
-    backend.send("next", to="ada")
-    net.skews[2] = 20 * SECOND
-    net.tick(3, lambda core: core.peer_clock(2, 20 * SECOND))
-    ada.move(2)
-    net.wait_for(lambda: "next" in ada.got)
-    ada.suspend()
+    ask(backend, "ada", ttl=HOUR)
+    net.kill(2)
     ada.move(3)
-    net.run(COLLECTED)
-    assert (ada.got, outcomes(backend)) == (["next"], {})
+    net.wait_for(lambda: outcomes(backend) == {1: "delivered"})
 
 
-@pytest.mark.rules("expiry_of_one_entry")
+@pytest.mark.rules("doubt_ignores_alias", copies=1)
+def test_a_message_that_was_skipped_under_its_other_id_gets_no_mark(net):
+    backend, ada = net.attach(backend=1, ada=1)
+    net.hold = lambda source, target, frame: 1 in (source, target)
+    ada.suspend()
+    backend.misses = (Uack,)
+    ask(backend, "ada", ttl=4 * HOUR)
+    net.skews[1], ada.misses = 5 * HOUR, (Ack,)
+    ada.move(1)
+    ada.suspend()
+    backend.misses = ()
+    backend.move(2)
+    net.wait_for(lambda: backend.receipts == {1: "stored"})
+    net.release()
+    ada.misses = (Msg,)  # its token stays as it is, and covers only the entry of station 1
+    ada.move(2)
+    net.run(MARKED)
+    assert (ada.got, all_reports(backend)) == ([], [])
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_resent_message_whose_other_entry_has_expired_gets_no_report(net, restarts):
     backend, ada = net.attach(backend=1, ada=3)

@@ -7,6 +7,7 @@ from itertools import permutations
 import pytest
 
 from roamcast.middleware.live.skew import LAG_MAX
+from roamcast.middleware.model.host_frames import Ack, Ping
 from roamcast.middleware.model.settings import DAY, SECOND
 from roamcast.middleware.state.contenders import CLOCKS_DECIDE_AFTER
 from tests.unit.middleware.failover.device import Device
@@ -69,6 +70,28 @@ def test_the_last_device_continues_if_the_others_are_gone(net, slots, is_known, 
     heal(net)
     last.move(4)
     assert receives(net, last)
+
+
+@pytest.mark.parametrize("mutants", [(), ("restart_rules_out_rival",)], ids=["unmutated", "mutated"])
+def test_a_reinstalled_device_outranks_one_that_joined_while_the_enrolling_station_was_down(mutants):
+    net = Group(1, 2, 3, mutants=mutants, copies=1)
+    phone = enrol(net, "phone")
+    net.kill(ENROLLING)
+    net.hosts["first"] = phone
+    phone.reach, phone.misses = {OTHER_SIDE}, (Ack, Ping)
+    phone.boot(OTHER_SIDE)
+    net.wait_for(lambda: phone.station == OTHER_SIDE)
+    net.start(ENROLLING)
+    net.run(SECOND)
+    net.hold = lambda source, target, frame: target == ENROLLING
+    phone.send("this frame confirms the join", to="nobody")
+    phone.suspend()
+    last = Device(net, phone.name, phone.number, boots=99)
+    net.hosts["last"] = last
+    last.boot(ENROLLING)
+    net.release()
+    net.run(PROMISED)
+    assert last.station is not None and ("StateLost" in last.got) == bool(mutants)
 
 
 @pytest.mark.parametrize("restarts", [False, True])

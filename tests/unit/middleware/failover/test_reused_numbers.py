@@ -6,77 +6,154 @@ from copy import deepcopy
 
 import pytest
 
-from roamcast.middleware.model.host_frames import Uack
+from roamcast.middleware.custody import reuse
+from roamcast.middleware.model.host_frames import Data, DataRun, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.middleware.model.topics import Topic, Topics
+from roamcast.middleware.model.topics import Senders, Topic, Topics
 from roamcast.middleware.simulator.engine.items import with_request
 from tests.unit.middleware.failover.group import COLLECTED, Group, nothing
 from tests.unit.middleware.failover.operations import events
 
+OLD, NEW = (b"old", "ada", Kind.MAIL), (b"new", "bob", Kind.MAIL)
 JOB = (b"job", "ada", Kind.MAIL)
 OTHERS = {
-    "body": (b"bob", "ada", Kind.MAIL),
-    "recipient": (b"job", "bob", Kind.MAIL),
+    "body": (b"old", "ada", Kind.MAIL),
     "broadcast": (b"job", None, Kind.BROADCAST),
     "topic": (b"job", "t", Kind.TOPIC),
-    "subscription": (b"", "t", Kind.SUB),
     "request": (with_request(b"job"), "ada", Kind.MAIL),
 }
+"""Messages that reach ada and differ from `JOB` in one respect."""
+SUB = (b"", "t", Kind.SUB)
+REFUSED = (b"new", "nobody", Kind.MAIL)
 
 
-def reuse_a_number(net, forgotten, new, waited=0, forgotten_count=1):
-    """Send a message at station 1, restore the sender, and send another at station 2, which does not hear station 1."""
-    office, *_ = net.attach(office=1, ada=1, bob=1)
+def store(net, office, *messages):
+    """Send messages that get the numbers from 1 on."""
+    office.do(lambda core: [core.submit(*message) for message in messages])
+    net.wait_for(lambda: len(messages) in office.receipts, COLLECTED)
+
+
+def reuse_a_number(net, office, forgotten, new):
+    """Send messages at station 1, restore the sender, and send others at station 2, which does not hear station 1."""
     backup = deepcopy(office.disk)
     net.lose = lambda *_: True
-    office.do(lambda core: [core.submit(*forgotten) for _ in range(forgotten_count)])
-    net.wait_for(lambda: office.receipts.get(forgotten_count) == "stored", COLLECTED)
+    store(net, office, *forgotten)
     office.disk, office.receipts, office.reach = backup, {}, {2}
     office.boot(2)
-    office.do(lambda core: core.submit(*new))
-    net.wait_for(lambda: office.receipts == {1: "stored"}, COLLECTED)
-    net.run(waited)
-    net.lose = nothing
-    return office
+    store(net, office, *new)
 
 
-@pytest.mark.rules("reused_number_unnoticed", slots=(1, 2))
-@pytest.mark.parametrize("forgotten", OTHERS.values(), ids=OTHERS)
-def test_the_sender_is_told_that_its_message_may_be_lost(net, forgotten):
-    office = reuse_a_number(net, forgotten, JOB)
-    net.wait_for(lambda: office.receipts == {1: "refused"}, COLLECTED)
-    assert "host-reused-number" in events(net)
-    office.send("again", to="ada")
+def restart_all(net):
+    for slot in net.slots:
+        net.kill(slot)
+        net.start(slot)
+
+
+@pytest.mark.parametrize("homes", [(1, 1), (1, 2), (2, 1), (2, 2)], ids=str)
+def test_both_messages_arrive_once_in_either_order_of_their_entries(homes):
+    net = Group(1, 2)
+    office, ada, bob = net.attach(office=1, ada=homes[0], bob=homes[1])
+    reuse_a_number(net, office, [OLD], [NEW])
     net.drain()
-    assert net.hosts["ada"].got[-1] == "again"
+    assert (ada.got, bob.got, office.receipts) == (["old"], ["new"], {1: "stored"})
+    assert "host-reused-number" in events(net)
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_the_first_entry_is_found_in_the_backlog_and_after_a_restart(restarts):
+@pytest.mark.parametrize("other", OTHERS.values(), ids=OTHERS)
+def test_a_host_that_gets_both_is_notified_before_the_second(other):
     net = Group(1, 2)
-    office = reuse_a_number(net, OTHERS["body"], JOB, waited=2 * COLLECTED)
-    assert all(any(one.row.kind is Kind.MAIL for one in net.backlog(slot)) for slot in net.slots)
-    if restarts:
-        for core in net.cores.values():
-            core.retention._reuse.check = lambda: iter(())
-        net.wait_for(lambda: net.duplicates == 2)
-        for slot in net.slots:
-            net.kill(slot)
-            net.start(slot)
-    net.wait_for(lambda: office.receipts == {1: "refused"}, COLLECTED)
+    office, ada, bob = net.attach(office=1, ada=2, bob=1)
+    ada.subscribe()
+    reuse_a_number(net, office, [other], [JOB])
+    net.drain()
+    assert ada.got == ["+t", "job", "Discontinuity", other[0][-3:].decode()]
+    assert "Discontinuity" not in bob.got
 
 
-def test_the_refusals_reach_a_sender_that_has_learned_of_its_rollback_first():
+@pytest.mark.rules("reused_number_unnoticed", "twins_without_gap", "twin_sender_continues", slots=(1, 2))
+def test_absent_hosts_are_notified_after_a_restart(net):
+    office, ada = net.attach(office=1, ada=1)
+    ada.suspend()
+    reuse_a_number(net, office, [OLD], [JOB])
+    office.suspend()
+    net.lose = nothing
+    net.run(5 * SECOND)
+    restart_all(net)
+    ada.move(2)
+    office.move(2)
+    net.drain()
+    ada.move(1)
+    assert (ada.got, office.got) == (["Discontinuity", "job", "old"], ["StateLost"])
+
+
+@pytest.mark.rules("refusal_hides_twin", slots=(1, 2))
+def test_a_refusal_does_not_hide_the_forgotten_message(net):
+    office, ada = net.attach(office=1, ada=2)
+    reuse_a_number(net, office, [OLD], [REFUSED])
+    net.drain()
+    assert (ada.got, office.receipts) == (["old"], {1: "refused"})
+
+
+def test_a_subscription_does_not_hide_the_forgotten_message():
     net = Group(1, 2)
-    office = reuse_a_number(net, OTHERS["body"], JOB, forgotten_count=3)
-    outcomes = office.core.session.outcomes
-    key = outcomes.incarnation32, 1
-    net.wait_for(lambda: outcomes.find(key)[1] == "refused", COLLECTED)
-    assert "StateLost" in office.got and outcomes.not_stored() == list(outcomes.reused) == [key]
+    office, ada = net.attach(office=1, ada=2)
+    reuse_a_number(net, office, [OLD], [SUB])
+    net.drain()
+    assert ada.got == ["old"]
 
 
-def test_a_resend_to_a_topic_that_has_two_numbers_is_not_refused():
+def test_a_message_in_transit_is_not_confirmed_by_a_forgotten_one():
+    net = Group(1, 2)
+    office, ada, bob = net.attach(office=1, ada=2, bob=1)
+    reuse_a_number(net, office, [OLD] * 3, [NEW])
+    net.lose = nothing
+    office.misses = (Data, DataRun)
+    office.send("in transit", to="bob")
+    net.wait_for(lambda: 2 in office.receipts)
+    net.drain()
+    assert (ada.got, bob.got, office.receipts) == (["old"] * 3, ["new"], {1: "stored", 2: "unknown"})
+
+
+def test_the_search_goes_through_the_backlog_in_many_ticks(monkeypatch):
+    monkeypatch.setattr(reuse, "PAGE", 2)
+    monkeypatch.setattr(reuse, "TICK_BUDGET", 1)
+    net = Group(1, 2)
+    office, ada, bob = net.attach(office=1, ada=2, bob=1)
+    reuse_a_number(net, office, [OLD] * 5, [NEW] * 4 + [OLD])
+    net.run(2 * COLLECTED)
+    assert all(sum(one.row.kind is Kind.MAIL for one in net.backlog(slot)) == 5 for slot in net.slots)
+    restart_all(net)
+    net.drain()
+    assert (ada.got, bob.got) == (["old"] * 5, ["new"] * 4)
+
+
+@pytest.mark.rules("alias_covers_twin", copies=1)
+def test_a_duplicate_of_one_message_does_not_stand_for_the_other(net):
+    office, ada = net.attach(office=1, ada=3)
+    net.lose = lambda *_: True
+    backup = deepcopy(office.disk)
+    store(net, office, OLD)
+    office.disk, office.receipts, office.reach, office.misses = backup, {}, {2}, (Uack,)
+    office.boot(2)
+    net.wait_for(lambda: office.station == 2)
+    office.do(lambda core: core.submit(*JOB))
+    office.move(3)
+    net.wait_for(lambda: ada.got == ["job"])
+    ada.suspend()
+    net.lose = lambda source, target, frame: 3 in (source, target)
+    net.run(5 * SECOND)
+    net.lose = nothing
+    net.run(5 * SECOND)
+    ada.move(1)
+    net.drain()
+    assert ada.got.count("old") == 1
+
+
+# ---- true duplicates ----
+
+
+def test_a_resend_to_a_topic_that_has_two_numbers_is_a_duplicate():
     net = Group(1, 2)
     [office] = net.attach(office=1)
     for slot in net.slots:
@@ -84,22 +161,30 @@ def test_a_resend_to_a_topic_that_has_two_numbers_is_not_refused():
     resend(net, office, (b"job", "new", Kind.TOPIC))
 
 
-@pytest.mark.parametrize("message", [JOB, *OTHERS.values(), (b"job", "t", Kind.RETAINED)])
-def test_a_message_that_is_only_resent_is_not_refused(message):
+@pytest.mark.parametrize("message", [*OTHERS.values(), SUB, REFUSED, (b"job", "t", Kind.RETAINED)])
+def test_a_message_that_is_only_resent_is_a_duplicate(message):
     net = Group(1, 2)
-    office, *_ = net.attach(office=1, ada=1, bob=1)
+    office, _ = net.attach(office=1, ada=1)
     resend(net, office, message)
 
 
+@pytest.mark.parametrize("message", OTHERS.values(), ids=OTHERS)
+def test_a_resent_message_that_one_station_refuses_is_a_duplicate(message):
+    net = Group(1, 2)
+    office, _ = net.attach(office=1, ada=1)
+    net.tick(2, lambda core: core.set_topics(Topics(senders=Senders(frozenset(), frozenset()))))
+    resend(net, office, message)
+    assert office.receipts == {1: "refused"}
+
+
 def resend(net, office, message):
-    """Let both stations accept a message during a partition, and check that it stays stored."""
+    """Let both stations enter a message during a partition, and check that both take it for one message."""
     net.lose = lambda *_: True
     office.misses = (Uack,)
     office.do(lambda core: core.submit(*message))
     office.misses = ()
     office.move(2)
-    net.wait_for(lambda: office.receipts == {1: "stored"}, COLLECTED)
+    net.wait_for(lambda: office.receipts and office.station == 2, COLLECTED)
     net.lose = nothing
     net.wait_for(lambda: net.duplicates == 2, 5 * SECOND)
-    net.drain()
-    assert office.receipts == {1: "stored"}
+    assert "host-reused-number" not in events(net)
