@@ -17,6 +17,7 @@ See docs/internals/causal-broadcast.md.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from roamcast.middleware.model.message_table import MessageTable
@@ -49,6 +50,8 @@ class CausalDelivery:
         self.sent[own] = table.origins[own].stored
         self._stamped = [0] * table.width
         """The full vector timestamp of this station's previous entry."""
+        self.past: defaultdict[int, dict[int, int]] = defaultdict(dict)
+        """By origin, the timestamp of its last entry that was ready, as far as the changes since this start show it."""
         self._waiting: dict[tuple[int, int], list[int]] = {}
         """The origins whose heads wait for each (slot, n)."""
         self._skip_past()
@@ -111,6 +114,8 @@ class CausalDelivery:
                     if slot not in waiting:
                         waiting.append(slot)
                     break
+                for predecessor, n in row.stamp:
+                    self.past[slot][predecessor] = n
                 if (hidden := is_hidden(row)) is None:
                     break
                 before(row)

@@ -5,8 +5,9 @@ at a station that is down or cut off, because such a HELLO looks like any other 
 their numbers to new messages. The number alone therefore does not make an entry a duplicate.
 
 Before an entry with a known number gets its position, the station finds the earlier entries with that key and compares
-their content. They are concurrent with it, and so neither settled nor deleted. No index leads to them, because it would
-cost every message. Instead, one search serves all waiting entries, and their streams wait while it takes several ticks.
+their content. They are concurrent with it, and so neither settled nor deleted. A permanent index would cost every
+message, so the station searches the concurrent entries, and the entry's stream waits while that takes several ticks.
+The search leaves an index of what it has read, for the stream's further entries.
 
 A twin is delivered like any message. Its sender must continue as a new incarnation, and a host that gets both messages
 is notified of a gap, because its application may drop the second one as a repeat.
@@ -14,8 +15,10 @@ is notified of a gap, because its application may drop the second one as a repea
 
 from __future__ import annotations
 
+from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Collection
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 from zlib import crc32
 
@@ -29,18 +32,16 @@ from roamcast.middleware.model.rows import (
     SUBSCRIPTION_KINDS,
     Item,
     Kind,
-    MessageId,
     Row,
     wildcard_of,
 )
 from roamcast.middleware.model.writes import Write
-from roamcast.middleware.state.duplicates import Key
 from roamcast.middleware.state.registry import NUMBERS_KEPT
 from roamcast.middleware.state.station import StationState
 
 PAGE = 200
 TICK_BUDGET = 20_000
-"""The most entries in memory that one tick searches."""
+"""The number of entries in memory after which a tick stops searching."""
 BACKLOG_COST = 20
 """The cost of an entry in the backlog, in those entries."""
 CLASHES_FROM = 1 << 48
@@ -62,6 +63,31 @@ class _Content(NamedTuple):
     tag: int
 
 
+@dataclass(slots=True)
+class _Index:
+    """The hosts' messages among the entries of one stream after number `start`, up to `end`."""
+
+    start: int
+    end: int
+    senders: dict[tuple[int, int], tuple[array[int], array[int]]] = field(default_factory=dict)
+    """By incarnation, its sequence numbers and the numbers of their entries. In one stream, both ascend."""
+
+    def add(self, row: Row) -> None:
+        """Add the stream's next message."""
+        if (sender := (row.host, row.incarnation)) not in self.senders:
+            self.senders[sender] = array("Q"), array("Q")
+        numbers, entries = self.senders[sender]
+        numbers.append(row.number)
+        entries.append(row.n)
+
+    def find(self, row: Row) -> int | None:
+        """Return the number of the stream's entry with the key of `row`; 0 for none; None if it may be beyond `end`."""
+        numbers, entries = self.senders.get((row.host, row.incarnation), ((), ()))
+        if (at := bisect_left(numbers, row.number)) == len(numbers):
+            return None
+        return entries[at] if numbers[at] == row.number else 0
+
+
 class ReusedNumbers:
     """The search and the comparison at one station."""
 
@@ -69,66 +95,75 @@ class ReusedNumbers:
         self.station = station
         self._sessions = sessions
         self._decode_item = decode_item
-        self.found: dict[Key, list[MessageId]] = {}
-        """By key of a waiting entry, the delivered entries up to `_position` that have it and are not duplicates."""
-        self._position = 0
+        self.indexes: dict[tuple[int, int], _Index] = {}
+        """By the stream that has waited and the stream that was searched for it, what the search has read."""
         self._budget = TICK_BUDGET
         self._notified: set[tuple[int, int, int]] = set()
-        """The clashes and pairs of audiences for which this search has prepared the gaps."""
+        """The clashes and pairs of audiences for which this tick has prepared the gaps."""
 
-    def renew(self, *, is_awaited: bool) -> None:
-        """Renew the budget for another tick, and end the search unless a stream waits for it."""
+    def renew(self) -> None:
+        """Renew the budget for another tick, and drop the indexes that no further entry can need."""
         self._budget = TICK_BUDGET
-        if not is_awaited:
-            self.found, self._notified = {}, set()
+        self._notified.clear()
+        self.indexes = {pair: index for pair, index in self.indexes.items() if index.end > self._excluded(*pair)}
 
     def twins_of(self, row: Row) -> list[Row] | None:
-        """Compare an undelivered entry whose number is known with the entries that have its key.
+        """Compare the next entry of a stream, whose number is known, with the entries that have its key.
 
         Returns:
             Those entries if it differs from all; an empty list if it is a duplicate; None if a later tick must go on.
         """
-        key = row.host, row.incarnation, row.number
-        if key not in self.found:
-            self._begin()
-        twins, compared = [], 0
-        while True:
-            for message in self.found[key][compared:]:
-                if (earlier := self.station.table.find(*message)) is not None:
+        station, origins = self.station, self.station.table.origins
+        twins = []
+        streams = [
+            slot for slot, origin in enumerate(origins) if slot != row.slot and origin.delivered > origin.settled
+        ]
+        while streams:  # in turns, so that a long stream does not delay a match at the start of another
+            unfinished = []
+            for slot in streams:
+                index = self._index(row.slot, slot)
+                if (n := index.find(row)) is None and index.end < origins[slot].delivered:
+                    unfinished.append(slot)
+                elif n and (slot, n) not in station.duplicates and (earlier := station.table.find(slot, n)) is not None:
                     if not self._differ(earlier, row):
                         return []
                     twins.append(earlier)
-            compared = len(self.found[key])
-            if self._position >= self.station.table.last_position:
-                return twins
-            if self._budget <= 0:
+            if unfinished and self._budget <= 0:
                 return None
-            self._search_page()
+            for slot in unfinished:
+                self._extend(self.indexes[row.slot, slot], slot)
+            streams = unfinished
+        return twins
 
-    def _begin(self) -> None:
-        """Start a search for the keys of all waiting entries, at the first entry that is not settled."""
+    def _excluded(self, origin: int, slot: int) -> int:
+        """Return the number up to which the stream `slot` has no entry with the key of a further entry of `origin`."""
+        # A station that has delivered an entry does not accept its number again. Suppose that station A has been down
+        # for a week, so that nothing has settled, and that a host fails over from B to C. Without the timestamp, both
+        # would read the whole week before they deliver any further message of each other.
+        return max(self.station.table.origins[slot].settled, self.station.causal.past[origin].get(slot, 0))
+
+    def _index(self, origin: int, slot: int) -> _Index:
+        start, index = self._excluded(origin, slot), self.indexes.get((origin, slot))
+        if index is None or not index.start <= start <= index.end:
+            index = self.indexes[origin, slot] = _Index(start, start)
+        return index
+
+    def _extend(self, index: _Index, slot: int) -> None:
+        """Read the next page of the stream `slot` into its index."""
         table = self.station.table
-        self.found = {(row.host, row.incarnation, row.number): [] for row in table.waiting()}
-        settled = tuple(table.vector("settled"))
-        archived = self.station.queues.first_position_beyond(settled, tuple(table.vector("floor")))
-        self._position = (archived or table.first_position_beyond(settled)) - 1
-
-    def _search_page(self) -> None:
-        station, table = self.station, self.station.table
-        after, boundary = self._position, table.first_logged - 1
-        if after < boundary:
-            page = station.queues.backlog.following(after, PAGE)
-            rows = [stored.row for stored in page if stored.position <= boundary]
-            self._position = page[-1].position if len(rows) == PAGE else boundary
+        origin, first = table.origins[slot], index.end + 1
+        if first <= origin.floor:
+            page = self.station.queues.backlog.of_stream(slot, first, PAGE)
+            rows = [stored.row for stored in page if stored.row.n <= origin.floor]
+            index.end = rows[-1].n if len(rows) == PAGE else origin.floor
             self._budget -= BACKLOG_COST * len(page)
         else:
-            self._position = min(after + PAGE, table.last_position)
-            rows = list(filter(None, map(table.row_at, range(after + 1, self._position + 1))))
-            self._budget -= self._position - after
+            index.end = min(index.end + PAGE, origin.delivered)
+            rows = table.rows(slot, first, index.end)
+            self._budget -= len(rows)
         for row in rows:
-            found = self.found.get((row.host, row.incarnation, row.number))
-            if found is not None and row.kind not in STATION_KINDS and row.id not in station.duplicates:
-                found.append(row.id)
+            if row.kind not in STATION_KINDS:
+                index.add(row)
 
     def _differ(self, one: Row, other: Row) -> bool:
         """Return whether two entries with one key are known to be different messages."""

@@ -772,7 +772,7 @@ class StationCore:
         self._watch.run_timers()
         self.uplink.slowed.run_timers()
         self.uplink.close_silent()
-        if self._delivery.reuse.found:
+        if self._delivery.reuse.indexes:
             self._delivery.continue_search()
         self._delivery.run_own()
 

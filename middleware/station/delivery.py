@@ -65,9 +65,9 @@ class Delivery:
 
     def continue_search(self) -> None:
         """Give the search of `custody.reuse` another tick's budget, and deliver the entries that have waited for it."""
-        waiting, self.searching = self.searching, {}
-        self.reuse.renew(is_awaited=bool(waiting))
-        for origin in waiting:
+        waiting, self.searching = list(self.searching), {}
+        self.reuse.renew()
+        for origin in waiting[1:] + waiting[:1]:  # in turns, because the first may use up the budget
             self.run(origin)
 
     def run_and_admit(self) -> None:

@@ -11,6 +11,11 @@ MUTANTS = (
         Edit("middleware/custody/reuse.py", "ReusedNumbers._differ", "", "return False"),
     ),
     Mutant(
+        "search_ignores_timestamp",
+        "The search for a duplicate's first entry reads all unsettled entries.",
+        Edit("middleware/custody/reuse.py", "ReusedNumbers._excluded", "self.station.causal.past[origin]", "{}"),
+    ),
+    Mutant(
         "refusal_hides_twin",
         "A refusal counts as the first entry of any message with its number.",
         Edit("middleware/custody/uplink.py", "Uplink._checksum", "", "return 0"),

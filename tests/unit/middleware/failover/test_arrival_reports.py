@@ -321,6 +321,19 @@ def test_a_message_with_a_lifetime_is_marked_after_waiting_for_a_host_that_moves
     net.wait_for(lambda: outcomes(backend) == {1: "delivered"})
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_message_with_a_lifetime_is_marked_after_waiting_for_a_host_that_sleeps(net, hosts, restarts):
+    backend, ada = hosts
+    ada.suspend()
+    ask(backend, "ada", ttl=HOUR)
+    net.run(2 * COLLECTED)
+    if restarts:
+        net.kill(2)
+        net.start(2)
+    ada.move(2)
+    net.wait_for(lambda: outcomes(backend) == {1: "delivered"})
+
+
 @pytest.mark.rules("doubt_ignores_alias", copies=1)
 def test_a_message_that_was_skipped_under_its_other_id_gets_no_mark(net):
     backend, ada = net.attach(backend=1, ada=1)

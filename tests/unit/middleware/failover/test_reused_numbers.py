@@ -7,9 +7,11 @@ from copy import deepcopy
 import pytest
 
 from roamcast.middleware.custody import reuse
+from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Data, DataRun, Uack
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.topics import Senders, Topic, Topics
 from roamcast.middleware.simulator.engine.items import with_request
 from tests.unit.middleware.failover.group import COLLECTED, Group, nothing
@@ -128,6 +130,26 @@ def test_the_search_goes_through_the_backlog_in_many_ticks(monkeypatch):
     assert (ada.got, bob.got) == (["old"] * 5, ["new"] * 4)
 
 
+def test_a_restart_during_the_search_repeats_it(monkeypatch):
+    monkeypatch.setattr(reuse, "PAGE", 1)
+    monkeypatch.setattr(reuse, "TICK_BUDGET", 1)
+    net = Group(1, 2)
+    office, ada, bob = net.attach(office=1, ada=2, bob=1)
+    backup = deepcopy(office.disk)
+    net.lose = lambda *_: True
+    store(net, office, OLD, OLD)
+    for _ in range(20):
+        ada.send("between", to="ada")
+    office.disk, office.receipts, office.reach = backup, {}, {2}
+    office.boot(2)
+    store(net, office, NEW, OLD)
+    net.lose = nothing
+    net.wait_for(lambda: net.cores[2]._delivery.searching)
+    restart_all(net)
+    net.drain()
+    assert (ada.got.count("old"), bob.got) == (2, ["new"])
+
+
 @pytest.mark.rules("alias_covers_twin", copies=1)
 def test_a_duplicate_of_one_message_does_not_stand_for_the_other(net):
     office, ada = net.attach(office=1, ada=3)
@@ -188,3 +210,58 @@ def resend(net, office, message):
     net.lose = nothing
     net.wait_for(lambda: net.duplicates == 2, 5 * SECOND)
     assert "host-reused-number" not in events(net)
+
+
+# ---- the cost of the search ----
+
+
+def watch_reads(monkeypatch):
+    """Return a list that receives the id of each message that is read in a page of a backlog."""
+    read, of_stream = [], MemoryBacklog.of_stream
+
+    def query(backlog, slot, first, limit):
+        page = of_stream(backlog, slot, first, limit)
+        read.extend(one.row.id for one in page if limit == reuse.PAGE and one.row.kind is Kind.MAIL)
+        return page
+
+    monkeypatch.setattr(MemoryBacklog, "of_stream", query)
+    return read
+
+
+def send_many(net, sender, count):
+    sender.do(lambda core: [core.submit(*JOB) for _ in range(count)])
+    net.wait_for(lambda: not sender.core.status()["outbox"], COLLECTED)
+
+
+@pytest.mark.rules("search_ignores_timestamp", copies=1)
+def test_a_failover_does_not_read_what_a_long_outage_of_another_station_has_left(net, monkeypatch):
+    office, ada = net.attach(office=1, ada=2)
+    net.kill(3)
+    send_many(net, office, 50)
+    net.run(2 * COLLECTED)
+    assert len(net.backlog(2)) >= 50
+    read = watch_reads(monkeypatch)
+    resend(net, office, OLD)
+    assert (read, ada.got) == ([], ["job"] * 50 + ["old"])
+
+
+def test_duplicates_in_many_batches_read_the_backlog_once(monkeypatch):
+    monkeypatch.setattr(reuse, "PAGE", 2)
+    net = Group(1, 2, copies=1)
+    ada, *senders = net.attach(ada=2, a=1, b=1, c=1, d=1)
+    net.hold = lambda *_: True
+    for sender in senders:
+        sender.misses = (Uack,)
+        sender.do(lambda core: [core.submit(*JOB) for _ in range(5)])
+        sender.misses = ()
+        sender.move(2)
+        send_many(net, sender, 0)
+    net.run(2 * COLLECTED)
+    read = watch_reads(monkeypatch)
+    for flight in [one for one in net.held if one[0] == 1 and isinstance(one[2], DataBatch)]:
+        net.held.remove(flight)
+        net.hand(*flight)
+    assert len(net.disks[2].duplicates) == len(read) == 20
+    net.drain()
+    assert ada.got == ["job"] * 20
+    assert not any(core._delivery.reuse.indexes for core in net.cores.values())
