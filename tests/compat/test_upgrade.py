@@ -27,6 +27,7 @@ def wait_until_awaiting_upgrade(current: Deployment, station: str, peer: str) ->
     assert peer in text and "older release" in text and "upgrade" in text, text
 
 
+@pytest.mark.long("off")
 @pytest.mark.parametrize("failover", SETTINGS)
 def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path, failover: str) -> None:
     with Deployment(tmp_path, released_code) as released, Deployment(tmp_path) as current:

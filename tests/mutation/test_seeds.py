@@ -14,6 +14,13 @@ from tests.mutation.seeds import DRIFTED_SEEDS, KILLS, SURVIVORS, TINY_DELTA
 DISTINCT_RUNS = {(kill.scenario, kill.seed, frozenset(kill.options.items())): kill for kill in KILLS}
 """One kill for each unmutated run; many faults share a seed."""
 
+SLOW_KILLS = (
+    *("no_spool", "number_late", "lifetime_ignored", "expired_on_arrival", "ckpt_no_subs", "ret_last", "no_notice"),
+    *("p_sum", "late_member", "no_third_party", "views_near", "gw_window_global", "agent-disk:Welcomed"),
+    *("disk:PlaceRow", "disk:DropRecord", "disk:PutLast", "disk:DropHeld", "late:PutLast", "split:PutRecord"),
+)
+"""Most of these faults show only when the simulator has waited in vain until its time limit."""
+
 
 def assert_passes(scenario, seed, options, faults=()):
     outcome = simulate(scenario, seed, options, faults)
@@ -21,6 +28,7 @@ def assert_passes(scenario, seed, options, faults=()):
 
 
 @pytest.mark.quick("no_sent", "no_acked")
+@pytest.mark.long(*SLOW_KILLS)
 @pytest.mark.parametrize("kill", KILLS, ids=lambda kill: kill.fault)
 def test_the_fault_is_detected(kill: Kill):
     outcome = simulate(kill.scenario, kill.seed, kill.options, [kill.fault])

@@ -41,7 +41,7 @@ class Mirrored(LocalEngine):
     def __init__(self, spark: SparkEngine) -> None:
         super().__init__()
         self._spark = spark.session.newSession()
-        self._schemas: dict[str, str] = {}
+        self._schemas: dict[tuple[str, ...], str] = {}
         self._mirrored: dict[str, str] = {}
 
     def keep(self, name: str, sql: str) -> None:
@@ -87,18 +87,26 @@ class Mirrored(LocalEngine):
 
     def _analysed(self, sql: str) -> str:
         sql = _without_run(sql)
-        if sql not in self._schemas:
+        key = (sql, *(self._mirrored[name] for name in re.findall(r"\bmirror_\w+", sql)))
+        if key not in self._schemas:
             print(sql)  # the last statement shown is the one that failed
             fields = self._spark.sql(sql).schema
-            self._schemas[sql] = ", ".join(f"`{field.name}` {field.dataType.simpleString()}" for field in fields)
-        return self._schemas[sql]
+            self._schemas[key] = ", ".join(f"`{field.name}` {field.dataType.simpleString()}" for field in fields)
+        return self._schemas[key]
 
 
 def _without_run(sql: str) -> str:
     return re.sub(r"audit_[0-9a-f]{8}_", "mirror_", sql)
 
 
-def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngine) -> None:
+@pytest.fixture(scope="module")
+def engine(spark: SparkEngine) -> Iterator[Mirrored]:
+    """One engine for all tests, so that Spark analyses only once what their audits have in common."""
+    with Mirrored(spark) as mirrored:
+        yield mirrored
+
+
+def test_spark_accepts_the_steps_without_journals_after_a_loss(engine: Mirrored) -> None:
     world = story()
     world.log_closed(3, station=1, cut=0)
     world.attach(C, 1, gap=True)
@@ -106,18 +114,18 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(spark: SparkEngin
         world.log_expiry(world.send(C), station=1, expires=world.now)
         world.number[C] += 1
     world.replicate()
-    night = run_whole(world.segments(), Options(before=LogContext(ended=frozenset({3}))), engine=Mirrored(spark))
+    night = run_whole(world.segments(), Options(before=LogContext(ended=frozenset({3}))), engine=engine)
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
 
 
-def test_spark_accepts_the_steps_for_a_resent_message_from_a_lost_station(spark: SparkEngine) -> None:
+def test_spark_accepts_the_steps_for_a_resent_message_from_a_lost_station(engine: Mirrored) -> None:
     net, _ = resent_in_a_split_pair()
-    night = run_whole(daily_segments(net.logs, net.midnights), engine=Mirrored(spark))
+    night = run_whole(daily_segments(net.logs, net.midnights), engine=engine)
     assert night.report.verdict == "clean"
     assert len(night.report.workspace.fetch("received_from_lost_station")) == 1
 
 
-def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(spark: SparkEngine) -> None:
+def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(engine: Mirrored) -> None:
     world = CountingWorld()
     messages = three_messages(world)
     world.log_retired(2, station=1)
@@ -126,12 +134,11 @@ def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(spark: SparkEn
     world.log_body_lost(messages[2], station=1)
     world.attach(A, 1, gap=True)
     world.ack(A, lambda entries: entries[1:2])
-    night = run_whole(world.days(1), engine=Mirrored(spark))
+    night = run_whole(world.days(1), engine=engine)
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["not_sent", "discontinuity"]
 
 
-def test_spark_accepts_every_step(spark: SparkEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    engine = Mirrored(spark)
+def test_spark_accepts_every_step(engine: Mirrored, monkeypatch: pytest.MonkeyPatch) -> None:
     segments = eventful(restated=True)
     state = run_night(segments, DAYS[0], CarriedState(), margin=DAY // 6).state
     assert state.floor

@@ -36,6 +36,7 @@ def run(checkout: Path, *command: str) -> str:
     return done.stdout
 
 
+@pytest.mark.long
 def test_dev_adopts_the_environment_of_uv_and_runs_a_named_test_through_tox(checkout):
     run(checkout, find_uv_bin(), "venv", "--python", sys.executable)
     (checkout / ".venv/of-the-user").touch()

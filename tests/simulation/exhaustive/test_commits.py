@@ -16,7 +16,9 @@ COMMITS = ("kx", "ky", "kz")
 """Each commit rewrites the key k and adds another, so a batch has up to four parts."""
 
 
-@pytest.mark.parametrize(("count", "frames_max"), [(3, 1), pytest.param(2, 4, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.full("2-1")
+@pytest.mark.parametrize(("count", "frames_max"), [(2, 1), (3, 1), (2, 4)])
 def test_a_crash_leaves_the_survivors_in_step_with_whole_commits(count: int, frames_max: int) -> None:
     commits = COMMITS[:count]
     scope = Scope({"a": Plan(commits)}, (Crash(halts="abc"),), frames_max=frames_max)

@@ -92,6 +92,7 @@ def test_missing_evidence_is_named_and_never_clean(name: str) -> None:
     assert report.verdict == UNDECIDED
 
 
+@pytest.mark.long
 def test_no_missing_segment_of_a_correct_log_causes_a_violation() -> None:
     line = story().segments(size=4)
     for gone in line:

@@ -143,6 +143,7 @@ def test_a_journal_shows_the_loss_of_the_first_message_of_a_day() -> None:
     assert ("claim_not_given", "cid", lost) in found(run_night(world.days(2) + journal, day(1), state))
 
 
+@pytest.mark.long
 def test_a_backlog_out_of_causal_order_is_proved_from_the_settled_logs(first: Night) -> None:
     world = bob_sleeps()
     replay(world, MAIL, EFFECT, CAUSE, ON_TOPIC)

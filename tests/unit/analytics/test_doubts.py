@@ -69,6 +69,7 @@ def after_loss() -> CarriedState:
     return next_night.state
 
 
+@pytest.mark.long
 def test_sleepers_of_a_lost_station_return_without_a_finding(after_loss: CarriedState) -> None:
     world = station_is_lost()
     for host in (A, B):
@@ -271,6 +272,7 @@ def test_the_doubts_of_a_skipped_night_fall_to_the_next(awaiting: CarriedState, 
 # ---- logs without restatements ----
 
 
+@pytest.mark.long
 def test_hosts_whose_sessions_began_before_the_logs_are_not_called_clean() -> None:
     world = attached_world()
     broadcast_at_noon(world, 0, A, B, C)

@@ -135,6 +135,7 @@ def test_the_missing_end_of_a_retired_station_is_a_gap_although_no_peer_has_seen
     assert "log_ends_early" in [kind for kind, _, _ in found(made[0])]
 
 
+@pytest.mark.long("False")
 @pytest.mark.parametrize("has_last_entry", [True, False])
 def test_a_retired_station_needs_no_log_while_its_removal_waits(has_last_entry: bool) -> None:
     world = RestatingWorld((A, B))

@@ -86,6 +86,7 @@ def loses_a_topic_message(world: RestatingWorld) -> RestatingWorld:
     return world
 
 
+@pytest.mark.long
 def test_a_subscription_that_follows_a_gap_is_checked_in_later_nights(states: list[CarriedState]) -> None:
     assert findings(night_after(loses_a_topic_message(ann_returns()), states)) == [("missing", "ann")]
 
@@ -255,6 +256,7 @@ def test_a_repeat_of_what_only_the_resume_token_acknowledges_is_a_duplicate() ->
     assert [row["kind"] for row in of_severity(audit(world.segments()), "violation")] == ["duplicate"]
 
 
+@pytest.mark.long("2")
 @pytest.mark.parametrize("days", [0, 2])
 def test_a_repeat_of_what_the_token_covers_is_found_on_the_day_of_its_acknowledgement(days: int) -> None:
     world = RestatingWorld()

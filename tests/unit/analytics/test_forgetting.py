@@ -91,6 +91,7 @@ def test_the_ranges_hold_exactly_the_forgotten_numbers(first: set[int], second: 
     assert len(forgotten.ranges) == sum(host - 1 not in both for host in both)
 
 
+@pytest.mark.long
 def test_a_host_stays_until_the_last_station_has_restated_without_it() -> None:
     world = after_visit(known_at=(2,))
     world.known_at[C] = ()
@@ -102,6 +103,7 @@ def test_a_host_stays_until_the_last_station_has_restated_without_it() -> None:
     assert verdicts(made) == {"clean"}
 
 
+@pytest.mark.long
 def test_a_night_that_waits_for_a_log_forgets_only_when_it_is_audited_again(forgetful: CarriedState) -> None:
     segments = after_visit().uploaded()
     first, waiting = nights(without(segments, (2, 2)), range(2))
@@ -148,6 +150,7 @@ def test_a_journal_keeps_its_host_while_it_is_read() -> None:
     assert verdicts(made) == {"clean"}
 
 
+@pytest.mark.long("deliveries")
 @pytest.mark.parametrize("repeats", ["a send", "deliveries"])
 def test_a_repetition_by_a_forgotten_host_is_not_clean(forgetful: CarriedState, repeats: str) -> None:
     world = after_visit()
@@ -178,6 +181,7 @@ def test_a_forgotten_host_that_the_stations_restate_is_not_blamed_on_earlier_nig
     assert night.report.verdict == "undecided"
 
 
+@pytest.mark.long
 def test_a_lost_stations_late_segment_does_not_make_a_forgotten_host_a_member() -> None:
     world = ForgettingWorld((A, C))
     world.next_day()
@@ -221,6 +225,7 @@ def test_an_old_state_loses_the_hosts_that_were_forgotten_before_it(forgetful: C
     assert not has_cid(night.state)
 
 
+@pytest.mark.long
 def test_the_state_stays_flat_while_hosts_come_and_go_under_one_name(monkeypatch: pytest.MonkeyPatch) -> None:
     world, days = ForgettingWorld((A, B)), sample_size(full=4, long=20)
     for host in range(C, C + days):

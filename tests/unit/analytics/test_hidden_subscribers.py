@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import A, B, C
@@ -44,6 +46,7 @@ def carried_topics(night: Night) -> list[int]:
     return [row["addressee"] for row in rows if night.report.roster.names[row["client"]] == "cid"]
 
 
+@pytest.mark.long
 def test_the_messages_after_the_subscription_are_counted_when_the_host_returns() -> None:
     world = cid_subscribes()
     published = sleep(world, days=3)
@@ -66,6 +69,7 @@ def test_no_message_is_carried_after_the_host_has_unsubscribed() -> None:
     assert carried_topics(world.nights(without=WITHOUT_THE_SESSION)[-1]) == []
 
 
+@pytest.mark.long
 def test_a_lost_welcome_does_not_drop_the_carried_messages() -> None:
     world = cid_subscribes()
     published = sleep(world, days=2)
@@ -80,6 +84,7 @@ def test_a_lost_welcome_does_not_drop_the_carried_messages() -> None:
     assert not any(map(violations, made))
 
 
+@pytest.mark.long
 def test_a_message_that_was_resent_across_the_cutoff_is_not_reported_as_missing() -> None:
     world = cid_subscribes()
     published = sleep(world, days=2)

@@ -18,6 +18,16 @@ RECORDED = {path.name.split(".")[0]: path for path in Path(histories.__file__).p
 """The histories about which the audit was wrong once, and which have no directed test."""
 
 
+@pytest.mark.long
+@pytest.mark.full(
+    "carried-session-is-read-again-before-a-departure",
+    "expired-host-in-a-repair",
+    "hello-reports-a-position-in-a-missing-segment",
+    "journal-with-an-entry-that-was-lost",
+    "repeat-of-the-last-message-before-midnight",
+    "subscription-that-only-a-snapshot-shows",
+    "swap-just-after-an-old-doubt-has-ended",
+)
 @pytest.mark.parametrize("name", sorted(RECORDED))
 def test_a_history_that_has_found_a_fault(name: str) -> None:
     assert Outcome().judge(Audits.of(Truth.load(RECORDED[name]))).failures == []

@@ -58,6 +58,7 @@ def live() -> LiveWorld:
     return world
 
 
+@pytest.mark.long
 def test_no_value_in_a_log_stops_the_audit(seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(sample_size(full=2, long=25, soak=150)):

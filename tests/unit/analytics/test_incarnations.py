@@ -20,6 +20,7 @@ from tests.unit.analytics.topic_world import (
 )
 
 
+@pytest.mark.long("abandoned join")
 @pytest.mark.parametrize("second_rank", [1, 0], ids=["settled join", "abandoned join"])
 def test_the_third_incarnation_gets_the_backlog(second_rank: int, monkeypatch: pytest.MonkeyPatch) -> None:
     world = attached_world()

@@ -34,6 +34,7 @@ def publish(world):
     return message
 
 
+@pytest.mark.long("1")
 @pytest.mark.parametrize("days_later", [0, 1])
 def test_a_waiting_message_is_owed_to_the_new_device(days_later, monkeypatch):
     world, sub = subscribed()

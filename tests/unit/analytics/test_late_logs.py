@@ -39,12 +39,14 @@ def test_the_night_that_reopens_the_day_is_violated(home: Path, capsys: pytest.C
     assert [(row["day"], row["kind"]) for row in rows(home, "findings")] == [(DAYS[0], "missing")]
 
 
+@pytest.mark.long
 def test_the_terminal_says_who_missed_what_on_the_reopened_day(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert audit(home, DAYS[1]) == 1
     sentence = report(home, DAYS[0])["sentence"]
     assert " missed the " in sentence and f"{DAYS[0]} again: violated\n  {sentence}\n" in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_the_next_night_reports_what_a_failed_one_has_found(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write = Partitions.write_daily
 
@@ -61,6 +63,7 @@ def test_the_next_night_reports_what_a_failed_one_has_found(home: Path, monkeypa
     assert [each["day"] for each in report(home, DAYS[2])["reopened"]] == [DAYS[0]]
 
 
+@pytest.mark.long
 def test_a_violation_that_the_day_already_had_is_not_new(tmp_path: Path) -> None:
     world = three_days(loses_on=0)
     upload(world, tmp_path / "logs")

@@ -105,6 +105,7 @@ def test_the_warehouse_shows_a_message_that_expired_in_a_backlog(tmp_path: Path)
     assert "recorded a sender's ttl" in report["evidence"]["sentence"]
 
 
+@pytest.mark.long
 @pytest.mark.seeded
 def test_a_simulated_run_with_lifetimes_and_failovers_is_clean(monkeypatch: pytest.MonkeyPatch) -> None:
     simulation, folders, rule = journaled("ttl", 1, monkeypatch)

@@ -205,6 +205,7 @@ def found_in(seed: int, patch: pytest.MonkeyPatch, *mutants: str, **overrides: A
     return audit(logs), logs
 
 
+@pytest.mark.long
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", range(1, sample_size(full=1, long=3, soak=10) + 1))
 def test_correct_runs_are_clean(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:

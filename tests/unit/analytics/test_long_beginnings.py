@@ -57,6 +57,8 @@ def kinds(report: Report) -> set[str]:
     return {row["kind"] for row in report.findings.to_pylist() if row["severity"] != "info"}
 
 
+@pytest.mark.long
+@pytest.mark.full("3600000000")
 @pytest.mark.parametrize("pause", [0, HOUR, DAY])
 def test_the_holes_in_a_beginning_are_no_finding_however_long_it_was_interrupted(pause: int) -> None:
     logs = joined_in_pages(pause)

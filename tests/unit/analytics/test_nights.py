@@ -112,6 +112,7 @@ def test_a_base_that_is_too_high_is_found_when_the_message_is_delivered_on_a_lat
     assert kinds == [["messages_unknown"], [], ["base_unearned"], []]
 
 
+@pytest.mark.long
 def test_a_base_that_is_too_high_is_carried_for_seven_days():
     def epochs_of_bob(night):
         return [values[2] for _, values in night.state.events[2]["session"] if values[0] == B]
@@ -186,6 +187,7 @@ def test_nothing_at_all() -> None:
     assert [row["kind"] for row in night.report.findings.to_pylist()] == ["no_logs"]
 
 
+@pytest.mark.long
 def test_a_station_that_stops_uploading_is_missed(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 3, skew=0)
     stretched = simulated.stretched(simulation, 3, evenly=True)  # so that station 2 has entries on the last day
@@ -263,6 +265,7 @@ def test_the_end_of_a_log_that_is_not_there_is_named(gone: int, goes_on: bool) -
         assert (row["station"], row["place"], row["other_place"]) == (2, numbers[0], numbers[-1])
 
 
+@pytest.mark.long
 def test_stations_that_were_stopped_for_days(tmp_path: Path) -> None:
     """Back on the fourth day, they prove that nothing is missing in between; before that that is unknown."""
     line = story().segments()
@@ -303,6 +306,7 @@ def test_a_state_survives_its_file(tmp_path: Path) -> None:
     assert A
 
 
+@pytest.mark.long
 def test_logs_that_stay_missing_are_given_up(tmp_path: Path) -> None:
     """Without that, each night would read more than the night before."""
     count = 10

@@ -42,6 +42,7 @@ def violations(night: Night) -> list[object]:
     return [row["kind"] for row in of_severity(night.report, "violation")]
 
 
+@pytest.mark.long
 def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
     net = LoggedGroup(1, 2, 3, copies=1)
     (a,) = net.attach(a=2)
@@ -56,6 +57,7 @@ def test_a_notice_stays_explained_while_the_removal_waits_for_days() -> None:
     assert net.verdicts() == ["clean"] * 5
 
 
+@pytest.mark.long
 def test_a_removal_that_waits_does_not_explain_every_later_notice() -> None:
     world = CountingWorld()
     world.log_lossy(3, station=1)
@@ -69,6 +71,7 @@ def test_a_removal_that_waits_does_not_explain_every_later_notice() -> None:
     assert unexplained(world) == [[], [], [], [], ["undecided"]]
 
 
+@pytest.mark.long
 def test_a_store_in_doubt_explains_a_notice_on_a_later_day() -> None:
     net = LoggedGroup(1)
     a, w = net.attach(a=1, w=1)
@@ -83,6 +86,7 @@ def test_a_store_in_doubt_explains_a_notice_on_a_later_day() -> None:
     assert set(net.verdicts()) == {"clean"}
 
 
+@pytest.mark.long
 def test_a_loss_that_races_a_retirement_explains_a_notice_on_a_later_day() -> None:
     net = LoggedGroup(1, 2, 3, copies=1)
     a, w = net.attach(a=2, w=3)
@@ -152,6 +156,7 @@ def test_a_notice_after_a_loss_calls_no_message_discarded_that_the_lost_station_
     assert ">2 at 2 hosts · <code>discontinuity</code>" in page(result)
 
 
+@pytest.mark.long("by an acknowledgement")
 @pytest.mark.parametrize("is_acknowledged", [True, False], ids=["by an acknowledgement", "by the next session"])
 def test_a_notice_without_a_cause_is_reported_by_the_night_that_confirms_it(is_acknowledged) -> None:
     world = CountingWorld()
@@ -168,6 +173,7 @@ def test_a_notice_without_a_cause_is_reported_by_the_night_that_confirms_it(is_a
     assert found == [[], ["gap_unexplained"], []]
 
 
+@pytest.mark.long("3")
 @pytest.mark.parametrize("days", [1, 3])
 def test_a_second_notice_without_a_cause_is_reported_if_it_comes_just_before_midnight(days) -> None:
     world = CountingWorld()
@@ -183,6 +189,7 @@ def test_a_second_notice_without_a_cause_is_reported_if_it_comes_just_before_mid
     assert unexplained(world) == [["violation"], *[[]] * (days - 1), ["violation"], []]
 
 
+@pytest.mark.long
 def test_a_notice_before_midnight_is_reported_once_late_logs_have_arrived() -> None:
     world = CountingWorld()
     world.now += DAY - world.now % DAY - 300 * SECOND
@@ -218,6 +225,7 @@ def test_a_new_devices_notice_is_reported_although_the_old_one_had_one_in_the_sa
     assert found == [["gap_unexplained"], ["gap_unexplained"], []]
 
 
+@pytest.mark.long("3")
 @pytest.mark.parametrize("days", [0, 3])
 def test_an_expiry_explains_one_notice_if_the_host_returns_elsewhere_at_once(days) -> None:
     world = attached_world()
@@ -294,6 +302,7 @@ def test_a_message_after_an_unconfirmed_notice_does_not_overtake_a_discarded_one
     assert [violations(night) for night in nights(world.days(2, (A,)), range(2))] == [[], []]
 
 
+@pytest.mark.long
 def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> None:
     world = CountingWorld()
     skip_with_notice(world)
@@ -306,7 +315,7 @@ def test_a_notice_that_is_confirmed_after_a_missing_segment_is_undecided() -> No
     assert unexplained(world, missing=[(2, 1)]) == [[], [], [], ["undecided"], []]
 
 
-@pytest.mark.full
+@pytest.mark.long
 def test_a_notice_is_not_judged_again_when_the_audit_gives_up_a_missing_segment() -> None:
     world = CountingWorld()
     world.next_day()
@@ -318,6 +327,7 @@ def test_a_notice_is_not_judged_again_when_the_audit_gives_up_a_missing_segment(
     assert unexplained(world, missing=[(2, 1)]) == [[], ["undecided"], *[[]] * 10]
 
 
+@pytest.mark.long("missing0-undecided")
 @pytest.mark.parametrize(("missing", "severity"), [([(1, 2)], "undecided"), ([], "violation")])
 def test_a_missing_segment_may_hide_that_a_body_was_lost(missing, severity) -> None:
     world = CountingWorld()
@@ -352,6 +362,7 @@ def test_a_restarted_agent_may_receive_again_what_it_had_not_acknowledged_at_the
     assert set(net.verdicts()) == {"clean"}
 
 
+@pytest.mark.long
 def test_a_journal_may_lack_a_body_that_was_lost_on_an_earlier_day() -> None:
     world = CountingWorld()
     message = world.send(B, to=A)

@@ -175,6 +175,7 @@ def test_the_closure_and_the_audit_agree(seed: int) -> None:
     assert wrong > histories / 3 and clean > histories / 3
 
 
+@pytest.mark.long
 def test_a_wrong_clock_is_reported_and_hides_nothing(seed: int) -> None:
     rng = random.Random(seed)
     reported = wrong = 0

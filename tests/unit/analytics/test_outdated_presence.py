@@ -12,6 +12,8 @@ from tests.unit.analytics.restating_world import RestatingWorld
 LOST = {"claim_not_given", "missing"}
 
 
+@pytest.mark.long
+@pytest.mark.full("None-expected2-True")
 @pytest.mark.parametrize("is_in_backlog", [False, True])
 @pytest.mark.parametrize(("later_session", "expected"), [("seen", set()), ("unseen", LOST), (None, LOST)])
 def test_a_journal_may_lack_presence_only_after_a_later_session(later_session, expected, is_in_backlog) -> None:

@@ -128,6 +128,7 @@ class Elsewhere(Tasks):
         return super().in_tasks(sql, somewhere)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("out")
 def test_tasks_write_to_a_directory_only_if_all_of_them_share_it() -> None:
     def published(engine: type[LocalEngine]) -> tuple[int, dict[str, Any]]:

@@ -171,6 +171,7 @@ def test_a_journal_that_was_always_damaged_does_not_prevent_a_repetition(tmp_pat
     assert audit(tmp_path, DAYS[0], "--tables=minimal") == 1
 
 
+@pytest.mark.long
 def test_a_violation_does_not_vanish_with_the_settled_logs_that_proved_it(
     tmp_path: Path, refused: Callable[..., str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -239,6 +240,7 @@ def test_a_reopened_day_is_kept_and_the_night_goes_on(tmp_path: Path, capsys: py
     assert contents(tmp_path / "out/warehouse").items() >= before.items()
 
 
+@pytest.mark.long
 def test_the_night_after_a_kept_day_does_not_repeat_the_rows_of_a_reopened_one(tmp_path: Path) -> None:
     shutil.rmtree(upload(three_days(), tmp_path / "logs")[2])
     audit(tmp_path, f"{DAYS[0]}..{DAYS[1]}", "--tables=minimal")
@@ -262,6 +264,7 @@ def test_late_logs_reach_their_day_while_an_earlier_day_still_waits(home: Path) 
     assert rows(home, "deliveries") == expected
 
 
+@pytest.mark.long
 def test_a_backfill_also_corrects_the_start_of_the_next_day(tmp_path: Path) -> None:
     world = three_days()
     midnight = span(DAYS[0])[1]

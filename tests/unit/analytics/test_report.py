@@ -238,6 +238,7 @@ def test_hours_stations_and_hosts_add_up() -> None:
     assert sum(row["handoffs_in"] for row in made["stations"]) == made["counts"]["handoffs"]
 
 
+@pytest.mark.long
 def test_only_what_belongs_to_the_day_counts(tmp_path: Path) -> None:
     simulation, _ = simulated.run("mixed", 11, skew=0)
     segments = simulated.stretched(simulation, 3)

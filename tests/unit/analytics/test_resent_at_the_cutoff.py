@@ -18,6 +18,7 @@ def receive_once(world: RestatingWorld, suppressed: tuple[int, int]) -> None:
         world.ack(A)
 
 
+@pytest.mark.long("True-CountingWorld", "True-RestatingWorld")
 @pytest.mark.parametrize("kind", [RestatingWorld, CountingWorld])
 @pytest.mark.parametrize("is_next_day", [False, True])
 def test_its_delivery_counts_once_and_raises_no_alarm(kind, is_next_day: bool) -> None:
@@ -33,6 +34,7 @@ def test_its_delivery_counts_once_and_raises_no_alarm(kind, is_next_day: bool) -
     assert [each for night in made for each in received(night)] == [("ann", "SUB"), ("ann", "TOPIC")]
 
 
+@pytest.mark.long("2-base_too_low-RestatingWorld", "2-base_too_low-CountingWorld")
 @pytest.mark.parametrize("kind", [RestatingWorld, CountingWorld])
 @pytest.mark.parametrize(("days", "finding"), [(1, "duplicate"), (2, "base_too_low")])
 def test_its_repeat_on_a_later_day_is_a_violation(kind, days: int, finding: str) -> None:

@@ -20,6 +20,7 @@ def resend_broadcast(world: RestatingWorld, station: int) -> tuple[int, int]:
     return entry
 
 
+@pytest.mark.long("True")
 @pytest.mark.parametrize("is_resent_again", [False, True])
 def test_each_delivery_of_a_contested_message_counts_on_one_night(is_resent_again: bool) -> None:
     world = RestatingWorld()
@@ -42,6 +43,7 @@ def test_each_delivery_of_a_contested_message_counts_on_one_night(is_resent_agai
     assert readers == [["ann", "bob"], [], ["cid"], [], []]
 
 
+@pytest.mark.long("twice")
 @pytest.mark.parametrize("stations", [[1], [1, 2]], ids=["once", "twice"])
 def test_the_resend_of_a_message_that_is_in_no_log_is_not_reported_as_missing(stations: list[int]) -> None:
     world = RestatingWorld()

@@ -28,6 +28,7 @@ def resend_subscription(world: RestatingWorld, answer: Kind) -> tuple[int, int]:
     return first
 
 
+@pytest.mark.long("revoked later")
 @pytest.mark.parametrize(("answer", "days"), [(Kind.NOSUB, 0), (Kind.SUB, 3)], ids=["contested", "revoked later"])
 def test_the_end_of_a_resent_subscription_holds_under_either_id(answer: Kind, days: int) -> None:
     world = RestatingWorld()

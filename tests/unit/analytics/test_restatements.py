@@ -51,6 +51,7 @@ def test_a_loss_on_the_first_day_of_a_late_start_is_found() -> None:
     assert violations(night) == [("missing", "ann"), ("missing", "ann"), ("missing", "cid")]
 
 
+@pytest.mark.long("0-expected0")
 @pytest.mark.parametrize(("vanished", "expected"), [(0, []), (1, [("send_lost", "violation")])])
 def test_a_late_start_calls_no_send_lost_that_a_lagging_station_has_not_restated(vanished: int, expected: list) -> None:
     """Station 1 lacks two of bob's messages when the logs begin, so the first night settles too low a number."""
@@ -79,6 +80,7 @@ def test_a_late_start_calls_no_send_lost_that_a_lagging_station_has_not_restated
     assert found == [[], [], expected]
 
 
+@pytest.mark.long
 def test_what_happened_in_a_lost_segment_is_taken_from_the_next_restatement() -> None:
     world = RestatingWorld((A, B))
     world.next_day()
@@ -168,6 +170,7 @@ def test_a_gap_cannot_hide_the_end_of_a_subscription_at_an_intact_station() -> N
     assert violations(world.nights(without=[(2, 1)])[-1]) == [("missing", "ann")]
 
 
+@pytest.mark.long
 def test_nothing_is_kept_for_a_host_that_has_expired_again_in_a_gap() -> None:
     world = RestatingWorld()
     world.log_expired(C, station=1)

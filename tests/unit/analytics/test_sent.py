@@ -149,6 +149,7 @@ def test_a_message_that_follows_the_end_of_its_subscription_is_a_surplus() -> No
     assert found(world.nights()[0]) == [("sent_extra", "ann", (0, 0))]
 
 
+@pytest.mark.long("0-True-True-violated", "2-True-True-clean")
 @pytest.mark.parametrize(
     ("index", "is_logged", "is_next_day", "verdict"),
     [
@@ -210,6 +211,7 @@ def test_a_shortfall_that_a_missing_segment_may_explain_is_no_reason_to_resend()
     assert group["examples"][0]["lead"].startswith("host ann may have missed")
 
 
+@pytest.mark.long
 def test_the_settled_messages_that_a_new_device_gets_again_are_no_finding_of_their_own(monkeypatch) -> None:
     world = CountingWorld()
     floor = list(world.vector[2])

@@ -41,6 +41,7 @@ def publish_contested(net, w):
     net.run(60 * SECOND)
 
 
+@pytest.mark.long("True")
 @pytest.mark.parametrize("is_next_day", [False, True])
 def test_a_subscription_stays_ended_after_a_failover(is_next_day) -> None:
     net, a, w = subscribed(a=1, w=2)
@@ -70,6 +71,8 @@ def test_a_contested_message_is_not_kept_for_a_host_of_another_station() -> None
     assert findings(net) == [[]]
 
 
+@pytest.mark.long
+@pytest.mark.full("1-1-got1")
 @pytest.mark.parametrize(("home", "got"), [(2, ["+t", "contested", "direct"]), (1, ["+t", "direct"])])
 @pytest.mark.parametrize("nights", [1, 3])
 def test_a_contested_message_stays_optional_overnight(home, got, nights) -> None:
@@ -139,6 +142,7 @@ def test_a_repeat_beside_an_optional_message_is_found(monkeypatch, is_busy) -> N
     assert findings(net) == [["sent_extra"]]
 
 
+@pytest.mark.long
 def test_an_end_that_was_lost_with_its_station_leaves_the_subscription_in_force() -> None:
     net, a, w = subscribed(copies=1, a=1, w=2)
     net.lose, a.misses = entries(of=1), (Uack, Msg, Welcome)
@@ -156,6 +160,7 @@ def test_an_end_that_was_lost_with_its_station_leaves_the_subscription_in_force(
     assert findings(net)[1:] == [[], []]
 
 
+@pytest.mark.long
 def test_a_subscription_that_was_lost_with_its_station_is_not_in_force_on_later_days() -> None:
     net = LoggedGroup(1, 2, 3, copies=1)
     a, w = net.attach(a=1, w=2)
@@ -229,6 +234,7 @@ def test_a_subscription_ends_with_a_message_in_flight(night) -> None:
     assert a.got == ["+t", "in flight", "direct", "SubscriptionEnded", "later"]
 
 
+@pytest.mark.long("2-first1-after midnight")
 @either_night
 @pytest.mark.parametrize(("refuser", "first"), [(1, ["+t", "in flight"]), (2, ["-t"])])
 def test_one_station_accepts_a_subscription_and_another_refuses_it(night, refuser, first) -> None:
@@ -278,6 +284,7 @@ def test_a_direct_message_whose_body_is_lost_is_not_owed() -> None:
     assert [set(kinds) - {"discontinuity"} for kinds in findings(net)] == [set()]
 
 
+@pytest.mark.long("True")
 @pytest.mark.parametrize("is_failover", [True, False])
 def test_the_missing_end_of_a_log_may_have_the_end_of_a_subscription(is_failover) -> None:
     net, a, w = subscribed(a=1, w=2)

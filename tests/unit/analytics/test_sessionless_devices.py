@@ -46,6 +46,7 @@ def counted(night: Night) -> list[tuple[str, int]]:
     return [(row["kind"], row["count"]) for row in night.report.findings.to_pylist()]
 
 
+@pytest.mark.long("logged")
 @pytest.mark.parametrize("first", [0, 1], ids=["logged", "before the logs"])
 def test_a_device_that_never_had_a_session_stays_known(first: int) -> None:
     world = cid_is_bound_without_a_session()
@@ -87,6 +88,7 @@ def test_a_restatement_that_has_it_past_a_waiting_message_is_a_violation() -> No
     assert list(map(violations, world.nights())) == [[], [], [("restatement_differs", "cid")] * 2]
 
 
+@pytest.mark.long("another device")
 @pytest.mark.parametrize("returning", ["the same device", "another device"])
 def test_the_expiry_of_a_sessionless_device_discards_the_backlog(returning: str) -> None:
     world = cid_is_bound_without_a_session(midnights=0)

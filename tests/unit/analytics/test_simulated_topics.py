@@ -40,6 +40,7 @@ def test_seeds_that_found_a_fault(seed: int) -> None:
     assert not wrong(audit(simulated.logs(simulation)))
 
 
+@pytest.mark.long("1149")
 @pytest.mark.parametrize("seed", FOUND_FAULTS_WITH_JOURNALS)
 def test_seeds_that_found_a_fault_with_journals(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     simulation, folders, rule = simulated_journals.journaled("topics", seed, monkeypatch, family=0.0)

@@ -24,6 +24,7 @@ def test_a_spool_must_not_repeat_an_acknowledged_message(readers: tuple[int, ...
     assert found(night) == [(kind, "ann", message) for kind in expected]
 
 
+@pytest.mark.long("1-violated")
 @pytest.mark.parametrize(("again", "verdict"), [(1, "violated"), (0, "undecided")])
 def test_a_reported_repeat_hides_none_of_the_next_day(again: int, verdict: str) -> None:
     world = RestatingWorld((A, B))

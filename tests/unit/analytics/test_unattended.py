@@ -43,6 +43,7 @@ HISTORY = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("without_charts")
 def test_a_range_of_days(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     upload(three_days(loses_on=0), tmp_path / "logs", days=2)
@@ -80,6 +81,7 @@ def test_wrong_use(
     assert said in capsys.readouterr().err
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("without_charts")
 def test_the_uploads_that_are_called_settled_may_be_deleted(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     world = three_days()

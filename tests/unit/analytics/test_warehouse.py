@@ -75,6 +75,7 @@ def test_a_backfill_gives_the_same_tables(in_order: dict[str, list[dict[str, Any
         assert rows(tmp_path, table) == in_order[table], table
 
 
+@pytest.mark.long
 def test_late_logs_give_the_same_tables(in_order: dict[str, list[dict[str, Any]]], tmp_path: Path) -> None:
     world = three_days(loses_on=1)
     shutil.rmtree(upload(world, tmp_path / "logs")[2])
