@@ -111,7 +111,7 @@ KILLS = (
     Kill("receipts_unproven", "rollback", 27, "silent loss", {}),
     Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
     Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
-    Kill("disk:PutHostState", "mixed", 1, "false rollback", NO_FAMILY),
+    Kill("disk:PutHostState", "mixed", 1, "gap without cause", NO_FAMILY),
     Kill("disk:DropRecord", "mixed", 1, "no quiescence", NO_FAMILY),
     Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
@@ -142,6 +142,8 @@ KILLS = (
     # These faults leave a stored reference to a missing payload, so the station cannot restart.
     Kill("disk:SpoolTrim", "upgrade", 1, "KeyError", REPLAYS, raised_in="spools.py"),
     Kill("disk:PutItems", "topics", 203, "KeyError", NO_FAMILY, raised_in="retained.py"),
+    # An entry leaves the log in the commit that puts it into the backlog. A restart would otherwise put it there twice.
+    Kill("split:DropRows", "few", 7, "KeyError", raised_in="backlog.py"),
     # Stations that join, are drained or are lost.
     Kill("late_member", "group", 4, "logs do not drain", NO_FAMILY),
     Kill("no_third_party", "group", 3, "no quiescence", LOSSES),
@@ -328,7 +330,6 @@ SURVIVORS = (
     Survivor("no_older_answer", "The comparison of digests finds the difference.", "lan", LAN_SEEDS, PURGES),
     # Writes that can be derived again after a restart.
     Survivor("disk:PutBody", "The body is pulled again.", "upgrade", FEW_SEEDS, HEADER_ONLY),
-    Survivor("split:DropRows", "All stations have passed the dropped entries.", "few", FEW_SEEDS),
     Survivor("agent-disk:OutboxTrimmed", "The next WELCOME repeats the sequence number.", "few", FEW_SEEDS),
     Survivor("agent-disk:Told", "The notice is delivered again.", "few", FEW_SEEDS),
     Survivor(
