@@ -165,7 +165,7 @@ def test_a_rejoin_cancels_a_key_rotation(tmp_path: Path, station: StationConfig)
     assert keys.pending(tmp_path) is None and read_station(tmp_path).info.key == joiner.key
 
 
-STEPS = 17
+STEPS = 18
 
 
 @pytest.mark.parametrize("nth", range(1, STEPS + 1))
