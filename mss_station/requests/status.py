@@ -28,7 +28,7 @@ from roamcast.transport.sockets.file_limit import file_limit
 
 KNOWN_WITHOUT_STORE: Final = frozenset(
     {
-        *("station", "slot", "links", "health", "uplinks", "store", "log", "wakeup", "counters"),
+        *("station", "slot", "links", "health", "uplinks", "store", "log", "wakeup", "invitations", "counters"),
         *("refused_keys", "connections_ended", "handshakes_failed", "channels_dropped"),
     }
 )

@@ -198,6 +198,10 @@ class Running:
         answer: dict[str, Any] = ask(self.path, {"command": "status"})["status"]
         return answer
 
+    def has_joined(self, host: str) -> bool:
+        """Return whether the host is attached, and its join has replaced the record of its enrolment."""
+        return [record["attached"] for record in self.status()["records"] if record["host"] == host] == [True]
+
     def link(self, peer: str) -> dict[str, Any]:
         """Return the status of the link to `peer`."""
         return next(link for link in self.status()["links"] if link["id"] == peer)

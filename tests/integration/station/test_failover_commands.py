@@ -100,6 +100,7 @@ def test_status_shows_tokens_and_isolation(make_group: MakeGroup, until: Until, 
         patch.setattr(Sessions, "may_grant_token", lambda *_: False)
         group.host(group.enrol("old"), 1).attach()
     attach(group, ann)
+    until(lambda: first.has_joined("ann") and first.has_joined("old"))
     assert {record["host"]: record["token"] for record in first.status()["records"]} == {"ann": True, "old": False}
     shown = run("status", first.path)
     assert "with a resume token: 1 of 2" in shown

@@ -292,12 +292,13 @@ def test_a_retirement_counts_the_hosts_that_know_no_remaining_station(
     group = make_group(1)
     group.enrol("sleeper")
     awake = group.enrol("awake")
-    group.start("s1")
+    first = group.start("s1")
     JoiningStation(group, "s2").join(invite(group)).done()
     second = group.start("s2")
     until(lambda: serving(second))
     group.enrol("new")
     group.host(awake, 1).attach()
+    until(lambda: first.has_joined("awake"))
     capsys.readouterr()
     assert main(["stations", "retire", str(group.path("s1")), "s1", "--heir", "s2"]) == 0
     assert "1 host may know too few of the remaining stations: sleeper.\n" in capsys.readouterr().out
