@@ -58,6 +58,7 @@ def test_an_undecided_group_keeps_its_hosts_and_gives_an_enrol_token_no_name(
         assert sign_up(api, "late")[0] == 201
 
 
+@pytest.mark.long("confirmed")
 @pytest.mark.parametrize("decision", DECISIONS)
 def test_an_operator_decides_with_the_released_commands(released_code: Path, tmp_path: Path, decision: str) -> None:
     with Deployment(tmp_path, released_code) as released, Deployment(tmp_path) as current:

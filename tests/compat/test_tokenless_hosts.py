@@ -27,7 +27,7 @@ def group(tmp_path: Path) -> Iterator[Deployment]:
 
 
 @pytest.mark.long
-@pytest.mark.full("released-own", "current-other")
+@pytest.mark.full("released-own")
 @pytest.mark.parametrize("places", [OWN_STATIONS, AT_EAST], ids=["own", "other"])
 @pytest.mark.parametrize("version", ["released", "current"])
 def test_the_whole_backlog_arrives(group: Deployment, released_code: Path, version: str, places: dict) -> None:

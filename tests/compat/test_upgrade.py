@@ -53,7 +53,7 @@ def test_a_group_is_upgraded_under_traffic(released_code: Path, tmp_path: Path, 
         current.audit(*STATIONS)
 
 
-@pytest.mark.long("on")
+@pytest.mark.long
 @pytest.mark.parametrize("failover", SETTINGS)
 def test_a_station_that_is_upgraded_alone_waits_and_can_go_back(
     released_code: Path, tmp_path: Path, failover: str, capfd: pytest.CaptureFixture[str]

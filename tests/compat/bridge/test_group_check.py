@@ -53,7 +53,7 @@ def test_a_restored_station_that_has_never_seen_the_bridge_is_accepted(backend: 
     backend.bridge()
 
 
-@pytest.mark.full("released")
+@pytest.mark.long
 @pytest.mark.parametrize("version", ["released", "current"])
 def test_upgraded_stations_let_a_bridge_decide(
     released_code: Path, database: str, tmp_path: Path, version: str

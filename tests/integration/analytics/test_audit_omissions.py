@@ -41,6 +41,7 @@ def received_by_bob(home, send, patch=None):
     return texts
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("send", "patch"),
     [(through_backlog, omit_from_backlog), pytest.param(through_topic, omit_from_fan_out, marks=pytest.mark.long)],

@@ -106,6 +106,7 @@ def engine(spark: SparkEngine) -> Iterator[Mirrored]:
         yield mirrored
 
 
+@pytest.mark.long
 def test_spark_accepts_the_steps_without_journals_after_a_loss(engine: Mirrored) -> None:
     world = story()
     world.log_closed(3, station=1, cut=0)
@@ -118,6 +119,7 @@ def test_spark_accepts_the_steps_without_journals_after_a_loss(engine: Mirrored)
     assert [group["kind"] for group in summary(night, about())["findings"]] == ["send_lost", "discontinuity"]
 
 
+@pytest.mark.long
 def test_spark_accepts_the_steps_for_a_resent_message_from_a_lost_station(engine: Mirrored) -> None:
     net, _ = resent_in_a_split_pair()
     night = run_whole(daily_segments(net.logs, net.midnights), engine=engine)
@@ -125,6 +127,7 @@ def test_spark_accepts_the_steps_for_a_resent_message_from_a_lost_station(engine
     assert len(night.report.workspace.fetch("received_from_lost_station")) == 1
 
 
+@pytest.mark.long
 def test_spark_accepts_the_steps_for_a_lost_body_and_a_retirement(engine: Mirrored) -> None:
     world = CountingWorld()
     messages = three_messages(world)

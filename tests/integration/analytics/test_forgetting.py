@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pyarrow.parquet as pq
+import pytest
 
 from examples.support.commands import station_command
 from roamcast.analytics import cli
@@ -21,6 +22,7 @@ def has_name(file: Path) -> bool:
     return NAME in repr(content)
 
 
+@pytest.mark.long
 def test_no_later_result_names_a_forgotten_host(tmp_path: Path) -> None:
     logs, out, days = tmp_path / "logs", tmp_path / "out", []
     with AgeingGroup(tmp_path, 1, days_ago=100, proxies=False) as group:

@@ -23,6 +23,7 @@ from tests.unit.analytics.uploads import DAYS, audit, rows, three_days, upload
 BLOCK = re.compile(r"<!-- test: skip \S*test_guide\.py.*\n```python\n((?s:.*?))```")
 
 
+@pytest.mark.long
 def test_the_queries(
     spark: SparkEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

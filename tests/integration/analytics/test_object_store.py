@@ -78,6 +78,7 @@ def test_two_nights_continue_from_the_state_in_the_bucket(
     assert not list(tmp_path.rglob("s3:*"))
 
 
+@pytest.mark.long
 def test_the_advised_command_repairs_an_uploaded_segment(
     bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -176,6 +177,7 @@ with output.locked(), output.replacing("day", "killed") as create:
 """
 
 
+@pytest.mark.long("copying")
 @pytest.mark.parametrize("moment", ["uploading", "copying"])
 def test_a_killed_run_leaves_the_last_report_and_state(s3_server: S3Server, bucket: str, moment: str) -> None:
     old = dict.fromkeys(("tables/old", "state.json", "report.json"), b"old")
@@ -200,6 +202,7 @@ def memory() -> Iterator[str]:
     fsspec.filesystem("memory").rm(url, recursive=True)
 
 
+@pytest.mark.long
 def test_readers_see_the_committed_run_if_the_copy_stops(
     memory: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -76,7 +76,6 @@ def test_an_audit_that_cannot_read_publishes_nothing(
         assert contents(f"{bucket}/audit").keys() - {".writable"} == published.keys(), request
 
 
-@pytest.mark.full("503")
 @pytest.mark.long
 @pytest.mark.parametrize("status", ERRORS)
 def test_a_folder_that_cannot_be_written_is_old_or_new(s3_server: S3Server, bucket: str, status: int) -> None:
@@ -89,6 +88,7 @@ def test_a_folder_that_cannot_be_written_is_old_or_new(s3_server: S3Server, buck
         assert contents(f"{bucket}/day") == dict.fromkeys(FILES, seen), request
 
 
+@pytest.mark.long
 def test_archived_segments_that_are_settled_are_not_needed(s3_server: S3Server, bucket: str, tmp_path: Path) -> None:
     uploads.upload(uploads.three_days(), tmp_path / "logs")
     assert uploads.audit(tmp_path, f"{uploads.DAYS[0]}..{uploads.DAYS[1]}") == 0
@@ -97,6 +97,7 @@ def test_archived_segments_that_are_settled_are_not_needed(s3_server: S3Server, 
         assert uploads.audit(tmp_path, uploads.DAYS[2], f"--logs={bucket}/logs") == 0
 
 
+@pytest.mark.long
 def test_an_archived_file_that_is_no_segment_is_ignored(
     s3_server: S3Server, bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

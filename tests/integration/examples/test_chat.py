@@ -10,6 +10,7 @@ import pytest
 from tests.support.programs import Example
 
 
+@pytest.mark.long
 def test_rooms_subjects_permissions_presence_and_roaming(start_example: Callable[..., Example]) -> None:
     ada = start_example("chat")
     home = ada.wait_for(r"--join (\S+)")[1]

@@ -120,6 +120,7 @@ def deploy(tmp_path, database, seed):
         assert not [text for text in ("Traceback", *secrets) if text in output], output
 
 
+@pytest.mark.long
 def test_compose_carries_a_request_and_its_answer_through_failures(deploy):
     site = deploy(compose_containers(), "relay")
     deployment = site.deployment

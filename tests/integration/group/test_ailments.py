@@ -19,7 +19,7 @@ def when_dead(tmp_path_factory):
 
 
 @pytest.mark.long
-@pytest.mark.full("full-disk", "locked-store")
+@pytest.mark.full("full-disk")
 @pytest.mark.parametrize("ailment", [name for name in AILMENTS if name != "dead"])
 def test_an_ailing_station_costs_no_more_than_a_dead_one(tmp_path, ailment, when_dead):
     if ailment == "full-disk":

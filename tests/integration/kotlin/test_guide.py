@@ -58,6 +58,7 @@ def test_the_versions_are_the_agents():
     assert len(set(re.findall(r'application"\) version "(.*?)"', texts))) == 1
 
 
+@pytest.mark.long
 def test_the_example_compiles_and_needs_only_the_public_api_of_android_8():
     """The one newer method is behind a check of the API level, which test_robolectric.py runs at level 26."""
     found = android_api.findings([classes()], built().runtime)

@@ -82,7 +82,8 @@ def assert_each_is_logged_once(station: Station, count: int) -> None:
     assert Counter(logged_messages(station).values()) == {1: count}
 
 
-@pytest.mark.parametrize("count", [40_000, pytest.param(1_000_000, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("count", [40_000, 1_000_000])
 def test_a_new_station_needs_little_more_memory_than_a_restart(stack, tmp_path, count):
     group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False))
     leave_waiting(group, count)

@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
 from playwright.sync_api import Locator, Page, Route
 
 from examples.courier.fonts import font_file
@@ -55,6 +56,7 @@ def press(page: Page, name: str) -> None:
     page.get_by_role("button", name=name, exact=True).click()
 
 
+@pytest.mark.long
 def test_a_couriers_day(tmp_path):
     with open_page(640, 780) as desk, closing(Example(tmp_path, "courier")) as example:
         address = example.wait_for(r"Dispatcher: (http://127\.0\.0\.1:\d+/)")[1]

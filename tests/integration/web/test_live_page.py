@@ -46,7 +46,7 @@ def states(page: Page) -> Locator:
 
 
 @pytest.mark.long
-@pytest.mark.full("wrong-clock", "one-dead", "two-dead")
+@pytest.mark.full("one-dead")
 @pytest.mark.parametrize("ailment", [name for name in AILMENTS if name != "full-disk"])
 def test_both_pages_explain_an_ailment_and_its_end(tmp_path: Path, page: Page, ailment: str) -> None:
     def fits(station: str, page: Page) -> None:
@@ -62,6 +62,7 @@ def test_both_pages_explain_a_full_disk_and_its_end(tmp_path: Path) -> None:
     run_on_small_volume(volume, "tests.integration.web.live_page_screens", "--on-volume", str(tmp_path), size_mib=64)
 
 
+@pytest.mark.long
 def test_a_problem_is_shown_in_another_cluster(tmp_path: Path, page: Page) -> None:
     (obstacle := tmp_path / "file").touch()
     group = WatchedGroup(tmp_path / "group")

@@ -74,7 +74,7 @@ def test_two_users_see_every_line_in_three_tabs_offline_and_through_killed_worke
     assert rooms.texts_in(room) == said
 
 
-@pytest.mark.full
+@pytest.mark.long
 def test_a_browser_that_is_killed_during_a_sign_out_on_a_silent_link_still_sends_its_line(rooms, browser, link, device):
     ada, room, origin = unique("Ada"), unique("room"), rooms.new_origin()
     with browser() as chromium:

@@ -108,7 +108,7 @@ def tap(app: App, selector: str) -> None:
     app.tab.expect("isTapped")
 
 
-@pytest.mark.full
+@pytest.mark.long
 def test_the_field_never_loses_the_focus_to_a_tap_on_send(rooms, chromium):
     app = App(chromium, rooms.new_origin()).enter(unique("Ada")).join(unique("room"))
     app.tab.call("Emulation.setTouchEmulationEnabled", enabled=True)
@@ -124,7 +124,7 @@ def test_the_field_never_loses_the_focus_to_a_tap_on_send(rooms, chromium):
     assert app.tab.run("blurs") == 0
 
 
-@pytest.mark.full
+@pytest.mark.long
 def test_each_room_keeps_its_draft_until_a_sign_out_in_any_tab(rooms, chromium):
     origin, drafts = rooms.new_origin(), {unique("room"): "private one", unique("room"): "private two"}
     app = App(chromium, origin).enter(unique("Ada"))
@@ -229,7 +229,7 @@ def test_mistakes_are_named_in_their_field_and_lines_stay_where_they_are_read(ro
     app.shows(said[-50:])
 
 
-@pytest.mark.full
+@pytest.mark.long
 def test_a_deletion_is_confirmed_and_takes_only_its_users_lines_from_everywhere(rooms, chromium, link, device):
     ada, room = unique("Ada"), unique("room")
     author = device(ada).join(room)

@@ -36,6 +36,7 @@ def notices_before_a_line(device):
             return names
 
 
+@pytest.mark.long
 def test_other_members_see_who_is_typing_in_every_tab_until_it_stops(rooms, chromium):
     room, name, origin = unique("room"), unique("<i>Ada"), rooms.new_origin()
     ada = App(chromium, rooms.new_origin()).enter(name).join(room)

@@ -58,7 +58,8 @@ def test_a_race_has_one_result() -> None:
     assert winners(Search(race("ac")).run(one_enrolment)) == {"a", "c"}
 
 
-@pytest.mark.parametrize(("pair", "restarts"), [("ac", "b"), pytest.param("ab", "abc", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize(("pair", "restarts"), [("ac", "b"), ("ab", "abc")])
 def test_an_indirect_race_is_safe_although_a_station_crashes(pair: str, restarts: str) -> None:
     scope = indirect_race(pair, Crash(halts="abc", restarts=restarts))
     assert winners(Search(scope).run(safe_enrolment)) == set(pair)

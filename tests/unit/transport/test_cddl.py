@@ -35,6 +35,7 @@ def pycddl(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
     # The source asks for an old Rust, and its PyO3 accepts a newer Python only through the stable ABI.
     toolchain = subprocess.check_output(["rustup", "default"], text=True).split()[0]
     variables = os.environ | {"RUSTUP_TOOLCHAIN": toolchain, "PYO3_USE_ABI3_FORWARD_COMPATIBILITY": "1"}
+    variables |= {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_RELEASE_LTO": "off"}  # a quicker build
     options = ["--quiet", "--target", folder, "--constraint", ROOT / "constraints.txt"]
     subprocess.run([sys.executable, "-m", "pip", "install", *options, "pycddl"], env=variables, check=True)
     with pytest.MonkeyPatch.context() as patch:
