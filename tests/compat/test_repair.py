@@ -10,7 +10,7 @@ from tests.compat.deployment import Deployment
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_gone", [False, pytest.param(True, marks=pytest.mark.long)], ids=["damaged", "gone"])
+@pytest.mark.parametrize("is_gone", [False, True], ids=["damaged", "gone"])
 def test_a_released_directory_is_repaired(released_code: Path, tmp_path: Path, is_gone: bool) -> None:
     with Deployment(tmp_path, released_code) as old, Deployment(tmp_path) as new:
         old.create_group("ada")
