@@ -57,8 +57,8 @@ class RawHost:
         endpoint, key = known[slot] if where is None else (where.hosts, where.key)
         self.name, self._enrolled_at = card.name, card.last
         self._reassembly = Reassembly()
-        self._at = 0
-        """The position at which the latest session began."""
+        self.at = 0
+        """The position at which the latest session began. DATA may always name it, but 0 only once a join is over."""
         self._context = new_context()
         self._socket, self.monitor = connect_host(self._context, endpoint, card.keys, key)
 
@@ -112,7 +112,7 @@ class RawHost:
         """Open a session without confirming it, so that the next HELLO need not name it."""
         self.hello(e, **fields)
         welcome = self.receive(Welcome)
-        self._at = welcome.at
+        self.at = welcome.at
         return welcome
 
     def attach(self, e: int = 1, **fields: Any) -> Welcome:
@@ -122,7 +122,7 @@ class RawHost:
         return welcome
 
     def broadcast(self, number: int, body: bytes, e: int = 1) -> None:
-        self.send(Data(e, number, self._at, None, body))
+        self.send(Data(e, number, self.at, None, body))
 
     def close(self) -> None:
         self.monitor.close()

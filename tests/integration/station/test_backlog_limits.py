@@ -46,7 +46,7 @@ class Fleet:
         self.running.call(apply)
 
     def mail(self, number: int) -> None:
-        self.ann.send(Data(1, number, 0, "bob", BODY))
+        self.ann.send(Data(1, number, self.ann.at, "bob", BODY))
 
     def fetch(self, epoch: int = 1) -> Any:
         """Attach bob, and return it once it has received and acknowledged the mail."""
@@ -153,7 +153,7 @@ def test_status_lists_an_expired_host_until_it_returns_or_is_revoked(
     path = str(fleet.running.path)
     fleet.group.enrol("eve")
     assert fleet.running.status()["expired_hosts"] == []
-    fleet.ann.send(Data(1, 2, 0, "eve", BODY))
+    fleet.ann.send(Data(1, 2, fleet.ann.at, "eve", BODY))
     assert main(["hosts", "expire", path, "bob", "eve"]) == 0
     until(lambda: {"bob", "eve"} <= set(fleet.running.status()["expired_hosts"]))
     assert main(["status", path]) == 0

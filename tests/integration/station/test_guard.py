@@ -117,7 +117,7 @@ def test_a_long_queue_of_the_largest_frames_is_no_fault(group: Group) -> None:
         port = engine.hosts._guard
         (connection,) = port._open.values()
         for number in range(100):
-            ann.send(Data(1, number + 1, 0, "nobody", PART))
+            ann.send(Data(1, number + 1, ann.at, "nobody", PART))
         until(lambda: connection.tcp.intake().taken - connection.read >= 100 * len(PART) > guard.UNREAD_BYTES_MAX)
         port.measure()
 

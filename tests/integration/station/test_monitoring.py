@@ -183,7 +183,7 @@ def test_metrics_count_messages_and_name_no_host(make_group: MakeGroup) -> None:
     await_reason(first, port, None)
     ann, bob = (attach(group, credential) for credential in credentials)
     for number, to in enumerate(["robert", None, "nobody"], start=1):
-        ann.send(Data(1, number, 0, to, b"x" * 1_000))
+        ann.send(Data(1, number, ann.at, to, b"x" * 1_000))
     bob.next_entries()
 
     found = until(lambda: (got := scrape(port))["roamcast_messages_refused_total",] and got, "the refusal is counted")
@@ -266,7 +266,7 @@ def test_the_status_of_a_fleet(make_group: MakeGroup, run: Run, monkeypatch: pyt
     assert "no host has a problem; see --host NAME and --all-hosts" in run("status", path)[1]
 
     for number in range(1, 26):
-        ann.send(Data(1, number, 0, f"van-{number:02}", b"x" * 100 * number))
+        ann.send(Data(1, number, ann.at, f"van-{number:02}", b"x" * 100 * number))
     until(lambda: running.status()["host_totals"]["with_backlog"] == 25, "the messages are in the backlog")
     assert running.call(calls_per_snapshot) < small + 60, "not even one call per host"
 

@@ -26,7 +26,7 @@ class Talker:
 
     def send(self, kind: Kind, topic: str, body: bytes = b"") -> None:
         self.number += 1
-        self.host.send(TopicData(self.epoch, self.number, 0, kind, topic, body))
+        self.host.send(TopicData(self.epoch, self.number, self.host.at, kind, topic, body))
 
     def broadcast(self, body: bytes) -> None:
         self.number += 1
