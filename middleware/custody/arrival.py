@@ -20,6 +20,7 @@ from roamcast.middleware.model.host_state import HostProgress, HostState, Stage
 from roamcast.middleware.model.rows import HostId, SpoolItem, Vector, covers, entry, merged, minimum
 from roamcast.middleware.model.writes import PutClock, Write
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.session import SentBefore
 from roamcast.middleware.state.station import HLC_LIMIT, StationState
 from roamcast.middleware.state.stream import acked_vector, is_change, pending_entries
 
@@ -125,9 +126,21 @@ class Arrival:
             station.send_to_host(attempt.channel, Stale(state.epoch))
         elif has_reused or (is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor)):
             self.reset(attempt)
+        elif self._has_entry_of_other_copy(attempt):
+            self._send_reset(attempt)  # without a warning, because the host may only have given up this attempt
         else:
             return False
         return True
+
+    def _has_entry_of_other_copy(self, attempt: Attempt) -> bool:
+        """Return whether the host's last accepted number has an entry that this copy of its state has not caused.
+
+        Earlier entries need no check: a station accepts no further number from an agent that disowns the last one.
+        """
+        station, sender, registry = self.station, attempt.host_id, self.station.registry
+        disowns = SentBefore(attempt.hello.first_unacked, attempt.hello.sent_to).disowns
+        is_delivered = disowns(registry.accepted_by.get(sender, 0), registry.delivered.get(sender, 0))
+        return is_delivered or (sender in registry.entered and disowns(station.own, registry.entered[sender]))
 
     def _had_losing_number(self, attempt: Attempt) -> bool:
         """Return whether the last session belonged to a number that has lost its name to a concurrent enrolment.
@@ -164,10 +177,13 @@ class Arrival:
         """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""
         station = self.station
         host, incarnation = attempt.host_id
-        epoch = attempt.hello.epoch
-        station.send_to_host(attempt.channel, Reset(epoch, station.registry.delivered.get(attempt.host_id, 0)))
-        name = station.name_of(host)
+        self._send_reset(attempt)
+        name, epoch = station.name_of(host), attempt.hello.epoch
         station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
+
+    def _send_reset(self, attempt: Attempt) -> None:
+        last_number = self.station.registry.accepted(attempt.host_id)
+        self.station.send_to_host(attempt.channel, Reset(attempt.hello.epoch, last_number))
 
     # ---- the start of the stream ----
 

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import replace
 
-from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, Stage
+from roamcast.middleware.model.host_state import EndedSub, HostProgress, HostState, LastNumber, Stage
 from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, HostId, MessageId, enrolling_slot, merged
 from roamcast.middleware.model.writes import Legacy
 from roamcast.middleware.state.host_rules import after_change
@@ -63,7 +63,7 @@ class Migration:
         for host, state in states.items():
             entry = station.hosts[host]
             if entry.collected:
-                states[host] = replace(state, numbers=((entry.incarnation, entry.collected[-1][1]),))
+                states[host] = replace(state, numbers=(LastNumber(entry.incarnation, entry.collected[-1][1]),))
         station.persist(*map(station.registry.put, states.values()))
 
     def is_published(self, record: Record) -> bool:

@@ -47,7 +47,7 @@ from roamcast.middleware.state.log_events import log_ended, log_session
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.refusals import skipped_refusals
 from roamcast.middleware.state.sent_entries import SentEntries
-from roamcast.middleware.state.session import HostSession, Pages
+from roamcast.middleware.state.session import HostSession, Pages, SentBefore
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, vector_pairs
 
@@ -159,6 +159,7 @@ class Sessions:
             station.stations,
             ping_us=hello.ping_s * SECOND,
             clock_offset=station.wall - station.now,
+            sent_before=SentBefore(hello.first_unacked, hello.sent_to),
             pages=Pages.resuming(*hello.retained),
             entries=SentEntries(record.stream.base_cursor),
             opened_at=station.now,

@@ -272,12 +272,17 @@ class Uplink:
 
     def delivered(self, row: Row) -> None:
         """Acknowledge a host's message that has been delivered here, whichever station has accepted it."""
-        for session in self.downlink.sessions_of(row.host):
-            if session.host_id.incarnation == row.incarnation:
-                session.last_id = (row.slot, row.n)
-                self._schedule_uack(session)
-                is_early = self._early.get(session.channel) != 0 and self._is_safe(row)
-                self._early[session.channel] = row.number if is_early else 0
+        for session in tuple(self.downlink.sessions_of(row.host)):
+            if session.host_id.incarnation != row.incarnation:
+                continue
+            if row.slot != self.station.own and session.sent_before.disowns(row.slot, row.number):
+                # Either the host has moved on, or its state is an old copy. Its next HELLO shows which.
+                self.sessions.end(session.record, NoSession(), "the host has sent a message at another station")
+                continue
+            session.last_id = (row.slot, row.n)
+            self._schedule_uack(session)
+            is_early = self._early.get(session.channel) != 0 and self._is_safe(row)
+            self._early[session.channel] = row.number if is_early else 0
 
     def _is_safe(self, row: Row) -> bool:
         """Return whether the receipt for an entry that has just been delivered holds even if this tick is lost."""

@@ -417,6 +417,7 @@ class Attachment:
                 retained=session.inbox.pages.resumption(),
                 proof=session.proof,
                 unchanged_from=0 if token is None else session.outbox.last_change + 1,
+                sent_to=session.outbox.sent_to,
             )
         )
 

@@ -18,6 +18,7 @@ each must have a safe meaning when it is missing.
     Dated        the Acked, LateAck or Told that covers its event (the same Save as its Parked)
     Keyed        the application's call returns (the same Save as its Queued facts)
     KeysTrimmed  the next Keyed; if it is lost, some keys are remembered for longer
+    SentTo       the Welcomed that replaces the last session (the same Save)
 """
 
 from __future__ import annotations
@@ -142,6 +143,13 @@ class KeysTrimmed:
     keep: int
 
 
+@dataclass(frozen=True, slots=True)
+class SentTo:
+    """`Hello.sent_to` for the sessions before the last one. Without this fact, any station may have any message."""
+
+    vector: Vector
+
+
 OptionalFact = (
     Proof
     | Lost
@@ -156,6 +164,7 @@ OptionalFact = (
     | Keyed
     | KeysTrimmed
     | Remembered
+    | SentTo
 )
 OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Proof,
@@ -171,6 +180,7 @@ OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Keyed,
     KeysTrimmed,
     Remembered,
+    SentTo,
 )
 """Append only. An unknown index is skipped."""
 
@@ -199,7 +209,7 @@ def pack(fact: OptionalFact) -> list[Any]:
             values = [value for row in rows for value in row]
         case Proof(data) | Keyed(data):
             values = [data]
-        case Stable(vector):
+        case Stable(vector) | SentTo(vector):
             values = list(vector)
         case Lost(incarnation32, first, last):
             values = [incarnation32, first, last]
@@ -230,7 +240,7 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
     if kind is Expiring:
         first, last, ttl, *start = values
         return Expiring(first, last, Lifetime(ttl, Instant(*start)))
-    fact: OptionalFact = Stable(tuple(values)) if kind is Stable else kind(*values)
+    fact: OptionalFact = kind(tuple(values)) if kind in (Stable, SentTo) else kind(*values)
     return fact
 
 

@@ -7,6 +7,9 @@ An entry whose lifetime ends before it is sent becomes a *placeholder*, because 
 
 A stored message stays *unreplicated* until a station reports that all stations have it. Until then it can be lost with
 its station, even if it has appeared in the host's stream. A new process assumes that of all recent messages.
+
+The outbox also knows how far it has sent to each station. An entry beyond that comes from another copy of the state,
+and must not confirm the message that has its number here (`custody.reuse`).
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading
 from roamcast.middleware.model.host_frames import EXPIRED, STORED_MAX
 from roamcast.middleware.model.payloads import counted_size, has_properties
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.rows import Kind, Vector, merged
 
 _MAIL = Kind.MAIL  # reading a member of an enum is slow
 _WITHOUT_TOPIC = (Kind.BROADCAST, Kind.MAIL)
@@ -55,6 +58,11 @@ class Outbox:
         """The highest number assigned in this incarnation."""
         self.highest_sent = image.highest_sent
         """Messages up to this number may have been sent."""
+        self._station = image.last
+        """The slot of the last session's station, which may have every message up to `highest_sent`."""
+        self._saved_sent_to = image.sent_to
+        self._sent_earlier = image.sent_to or (image.highest_sent,)
+        """`sent_to` for the sessions before that one."""
         self._inherited = image.highest
         """Messages up to this number come from the state, of which another copy may have run."""
         self.last_change = image.last_change
@@ -82,6 +90,22 @@ class Outbox:
     def first_unacked(self) -> int:
         """The lowest number that no station has acknowledged."""
         return next(iter(self.entries), self.highest + 1)
+
+    @property
+    def sent_to(self) -> Vector:
+        """The value of `Hello.sent_to`."""
+        first, last_session = self.first_unacked, (0,) * self._station + (self.highest_sent,)
+        numbers = [number if number >= first else 0 for number in merged(self._sent_earlier, last_session)]
+        while len(numbers) > 1 and not numbers[-1]:
+            numbers.pop()
+        return tuple(numbers)
+
+    def turn_to(self, station: int) -> Vector:
+        """Begin a session at the slot `station`. Return the vector of a `SentTo` fact, unless that is saved already."""
+        saved = self._saved_sent_to
+        self._saved_sent_to = self._sent_earlier = self.sent_to
+        self._station = station
+        return () if saved == self._sent_earlier else self._sent_earlier
 
     def pending(self) -> list[int]:
         """Return the numbers of the entries that are not placeholders."""
@@ -227,6 +251,7 @@ class Outbox:
         self.lifetimes = {new: self.lifetimes[old] for old, new in moved if old in self.lifetimes}
         self.highest = len(moved)
         self.highest_sent = 0
+        self._saved_sent_to = self._sent_earlier = ()
         self.last_change = max((n for n, entry in self.entries.items() if entry.kind in CHANGE_KINDS), default=0)
         return unknown, moved
 

@@ -22,7 +22,7 @@ from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifet
 from roamcast.middleware.mobile_host.listing import Listing
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
-from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, Stable
+from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, SentTo, Stable
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.outcomes import Outcomes
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
@@ -192,6 +192,8 @@ class Session:
         self._report_lost(frame.absent, frame.absent_from)
         self._keep_proof(frame.proof)
         self._stored(frame.last_number, None, absent)
+        if sent_to := self.outbox.turn_to(station):
+            self._effects.save(SentTo(sent_to))
         self.inbox.open(frame.epoch, frame.at, frame.gap, self.now, frame.reading, frame.grant)
         self.inbox.clock.open(self.now, frame.reading)
         self._timestamps = None

@@ -53,6 +53,7 @@ from roamcast.middleware.mobile_host.optional_facts import (
     Proof,
     Received,
     Remembered,
+    SentTo,
     Stable,
 )
 from roamcast.middleware.model import payloads
@@ -403,6 +404,8 @@ class AgentImage:
     """The highest sequence number assigned."""
     highest_sent: int = 0
     """Messages up to this number may have been sent."""
+    sent_to: Vector = ()
+    """See `SentTo`."""
     gap: bool = False
     """Whether a Discontinuity is unacknowledged."""
     lost: bool = False
@@ -491,6 +494,8 @@ class AgentImage:
                 self.lost_ranges = (*self.lost_ranges, fact)[-FAILED_MAX:]
             case LastChange(number):
                 self.last_change = number
+            case SentTo(vector):
+                self.sent_to = vector
             case Excluded():
                 self.excluded = fact
             case Marking():
@@ -539,6 +544,7 @@ class AgentImage:
                 self.last_epoch = self.cursor = self.highest = self.highest_sent = self.last_change = 0
                 self.lost = self.lost or lost
                 self.outbox = {}
+                self.sent_to = ()
                 self.seen = {}
                 self.ended = {}
                 self.token = Token((), ())
@@ -580,6 +586,7 @@ class AgentImage:
             (Proof(self.proof), self.proof),
             (Marking(), self.is_marking),
             (LastChange(self.last_change), self.last_change != self.highest),
+            (SentTo(self.sent_to), self.sent_to),
             (Remembered(tuple(self.unstable)), self.unstable),
             (Present(tuple((*host, *order) for host, order in self.presences.items())), self.presences),
             (Keyed(bytes(self.keys)), self.keys),
@@ -602,6 +609,7 @@ class AgentImage:
         self.gap = checkpoint.gap
         self.lost = checkpoint.lost
         self.outbox = {}
+        self.sent_to = ()
         self.late = {}
         self.seen = {}
         self.ended = {}

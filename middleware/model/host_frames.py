@@ -91,6 +91,9 @@ class Hello:
     """The newest `proof` from any station; see `Welcome`."""
     unchanged_from: int = 0
     """With a token: no message from this sequence number on is a SUB or UNSUB. 0 if that is not stated."""
+    sent_to: Vector = ()
+    """By slot, the highest number from `first_unacked` on that this state may have sent to that station. Index 0
+    applies to every station. It is empty if the agent does not state this."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,15 @@ class EndedSub(NamedTuple):
     """True if the host has confirmed the notification, so that stations can forget the end."""
 
 
+class LastNumber(NamedTuple):
+    """The highest delivered sequence number of one incarnation."""
+
+    incarnation: int
+    number: int
+    slot: int = 0
+    """The station that has accepted that message; 0 if it is unknown."""
+
+
 class Reused(NamedTuple):
     """The lowest and the highest sequence number that one incarnation has given to two messages."""
 
@@ -160,9 +169,8 @@ class HostState:
     """The epoch of the last attempt for which a station ended all subscriptions; 0 if there is none."""
     refused: tuple[int, ...] = ()
     """The sequence numbers of the last few refused SUBs."""
-    numbers: tuple[tuple[int, int], ...] = ()
-    """(incarnation, highest delivered sequence number) of the last few incarnations. Entries that are still in the
-    message table may have higher numbers."""
+    numbers: tuple[LastNumber, ...] = ()
+    """Those of the last few incarnations. Entries that are still in the message table may have higher numbers."""
     lost: tuple[int, int, int] = _NONE_LOST
     """(incarnation, first, last): the last sequence numbers that disappeared with a lost station."""
     lossy: tuple[int, ...] = ()
@@ -379,7 +387,7 @@ def unpack_state(data: bytes) -> HostState:
             {end.topic: end for end in map(_ended, ended)} or NO_TOPICS,
             all_ended_in,
             tuple(refused),
-            tuple(map(_pair, numbers)),
+            tuple(LastNumber(*_integers(one)) for one in numbers),
             _NONE_LOST if lost == _NONE_LOST else lost,
             tuple(lossy),
             tuple(joined_at),
@@ -418,11 +426,6 @@ def _integers(values: Any) -> tuple[int, ...]:
     if not set(map(type, integers)) <= {int}:
         raise ValueError("a counter is not an integer")
     return integers
-
-
-def _pair(plain: Any) -> tuple[int, int]:
-    first, second = _integers(plain)
-    return first, second
 
 
 def _change(plain: Any) -> Change:

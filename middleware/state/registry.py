@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Set
 from dataclasses import replace
 
-from roamcast.middleware.model.host_state import HostState, Stage
+from roamcast.middleware.model.host_state import HostState, LastNumber, Stage
 from roamcast.middleware.model.message_table import MessageTable
 from roamcast.middleware.model.rows import STATION_KINDS, HostId, enrolling_slot
 from roamcast.middleware.model.writes import DurableState, PutHostState, Write
@@ -46,6 +46,8 @@ class Registry:
 
         A key equals a `HostId`, but is a plain tuple, which costs less to build for every message.
         """
+        self.accepted_by: dict[tuple[int, int], int] = {}
+        """For each key of `delivered`, the slot of the station that has accepted that message; 0 if it is unknown."""
         self.entered: dict[tuple[int, int], int] = {}
         """The highest sequence number among this station's own entries that are not delivered yet."""
         provisional = Stage.PROVISIONAL
@@ -54,9 +56,16 @@ class Registry:
                 self._index(state, None)
         for origin in table.origins:
             for row in origin.rows:
-                if row.kind not in STATION_KINDS and (row.position is not None or row.slot == own):
-                    numbers = self.entered if row.position is None else self.delivered
-                    numbers[row.host, row.incarnation] = max(row.number, numbers.get((row.host, row.incarnation), 0))
+                if row.kind in STATION_KINDS:
+                    continue
+                if row.position is not None:
+                    self._raise_delivered((row.host, row.incarnation), row.number, row.slot)
+                elif row.slot == own:
+                    self.entered[row.host, row.incarnation] = row.number
+
+    def _raise_delivered(self, sender: tuple[int, int], number: int, slot: int) -> None:
+        if number > self.delivered.get(sender, 0):
+            self.delivered[sender], self.accepted_by[sender] = number, slot
 
     def state(self, host: int) -> HostState:
         """Return the state of a host. Nothing has been kept for a host whose enrolment is unknown: it has expired."""
@@ -84,8 +93,8 @@ class Registry:
         else:
             self.provisional.discard(host)
         if old is None or old.numbers is not state.numbers:
-            for incarnation, number in state.numbers:
-                self.delivered[host, incarnation] = max(number, self.delivered.get((host, incarnation), 0))
+            for incarnation, number, slot in state.numbers:
+                self._raise_delivered((host, incarnation), number, slot)
         if old is not None and _has_one_more_change(state, old):
             if (change := state.changes[-1]).subscribes:
                 self.subscribers.setdefault(change.topic, set()).add(host)
@@ -106,12 +115,14 @@ class Registry:
             del self.states[host], self.changed_at[host]
         for host, incarnation in list(self.delivered):
             if host in hosts:
-                del self.delivered[host, incarnation]
+                del self.delivered[host, incarnation], self.accepted_by[host, incarnation]
 
     def with_number(self, state: HostState, incarnation: int, number: int = 0) -> HostState:
         """Return `state` with the incarnation's highest delivered sequence number, raised to at least `number`."""
-        number = max(number, self.delivered.get((state.number, incarnation), 0))
-        if not number or (incarnation, number) in state.numbers:
+        sender, last = (state.number, incarnation), LastNumber(incarnation, number)
+        if sender in self.delivered and self.delivered[sender] >= number:
+            last = LastNumber(incarnation, self.delivered[sender], self.accepted_by[sender])
+        if not last.number or last in state.numbers:
             return state
-        others = [pair for pair in state.numbers if pair[0] != incarnation]
-        return replace(state, numbers=(*others, (incarnation, number))[-NUMBERS_KEPT:])
+        others = [one for one in state.numbers if one.incarnation != incarnation]
+        return replace(state, numbers=(*others, last)[-NUMBERS_KEPT:])

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
-from roamcast.middleware.model.rows import HostId, MessageId, Vector
+from roamcast.middleware.model.rows import HostId, MessageId, Vector, entry
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.sent_entries import SentEntries
 
@@ -67,6 +68,20 @@ class Pages:
         self.acknowledged = max(self.acknowledged, min(page, self.count))
 
 
+class SentBefore(NamedTuple):
+    """What an agent has sent before an attempt, according to its HELLO."""
+
+    first_unacked: int
+    sent_to: Vector
+
+    def disowns(self, slot: int, number: int) -> bool:
+        """Return whether an entry of the station `slot` would confirm a message that the agent has not sent there."""
+        sent_to = self.sent_to
+        return (
+            bool(sent_to and slot) and number >= self.first_unacked and number > max(sent_to[0], entry(sent_to, slot))
+        )
+
+
 @dataclass(slots=True, eq=False)
 class HostSession:
     """The state of one connection of a host. `custody.sessions` creates it for each WELCOME."""
@@ -82,6 +97,7 @@ class HostSession:
     """The host's ping interval, in microseconds."""
     clock_offset: int
     """The station's wall clock minus its monotonic clock at the start of the session."""
+    sent_before: SentBefore
     pages: Pages
     entries: SentEntries
     opened_at: int

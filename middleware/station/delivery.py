@@ -105,7 +105,8 @@ class Delivery:
                 station.persist(place)
                 self._downlink.placed(row)
             elif self._twins is None:
-                station.registry.delivered[row.host, row.incarnation] = row.number
+                sender = row.host, row.incarnation
+                station.registry.delivered[sender], station.registry.accepted_by[sender] = row.number, row.slot
                 self._message_placed(row, place)
             elif self._twins:
                 self._message_placed(row, place, *self.reuse.twin_placed(row, self._twins))

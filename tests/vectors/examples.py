@@ -20,7 +20,15 @@ from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, Lan
 from roamcast.middleware.model.fitness import Ailment, Fitness
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.health_frames import HealthReport, Waiting
-from roamcast.middleware.model.host_state import Change, EndedSub, HostProgress, HostState, Sub, pack_progress
+from roamcast.middleware.model.host_state import (
+    Change,
+    EndedSub,
+    HostProgress,
+    HostState,
+    LastNumber,
+    Sub,
+    pack_progress,
+)
 from roamcast.middleware.model.join_frames import Join, Joined, JoinFrame, JoinRefused
 from roamcast.middleware.model.live_past import Past
 from roamcast.middleware.model.mail_frames import MailBatch, MailNone, MailQuery
@@ -108,7 +116,7 @@ HOST_STATE = HostState(
     changes=(Change(70_004, 3, 70_003, 42, 60, 7, True),),
     ended={7: ENDED},
     refused=(40,),
-    numbers=((HOST_ID[1], 41),),
+    numbers=(LastNumber(HOST_ID[1], 41, 3),),
 )
 ENROLMENT = pack_progress([HostProgress(HOST_ID[0], 0, ACKED)])
 PROGRESS = pack_progress([HostProgress(*HOST_ID, GIVEN, 9, -17, ended=(ENDED,)), HostProgress(5 << 32 | 1, 7, life=1)])
@@ -161,6 +169,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "data-run": hf.DataRun(7, 41, 1_000, "bob", (b"one", b"", b"three")),
     "topic-run": hf.TopicRun(7, 41, 1_000, "news", ((b"one", 0), (b"two", 1_700_000_000_000_000))),
     "hello-proof": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, proof=PROOF, unchanged_from=40),
+    "hello-sent-to": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, sent_to=(0, 43, 0, 50)),
     "hello-retained": hf.Hello(
         (1, 6), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST), (40, HOST_ID[0])
     ),

@@ -251,7 +251,7 @@ UP: Final[LinkSchema[frames.UpFrame]] = LinkSchema(
         POSITION,
         NATURAL,
         _PING_S,
-        added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL),
+        added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL, VECTOR),
     ),
     Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
     MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY, later=_LIFETIME),

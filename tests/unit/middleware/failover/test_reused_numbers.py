@@ -7,6 +7,8 @@ from copy import deepcopy
 import pytest
 
 from roamcast.middleware.custody import reuse
+from roamcast.middleware.mobile_host.optional_facts import SentTo
+from roamcast.middleware.mobile_host.state import AgentImage, from_plain, to_plain
 from roamcast.middleware.model.backlog import MemoryBacklog
 from roamcast.middleware.model.host_frames import Data, DataRun, Uack
 from roamcast.middleware.model.rows import Kind
@@ -117,6 +119,57 @@ def test_a_message_in_transit_is_not_confirmed_by_a_forgotten_one():
     assert (ada.got, bob.got, office.receipts) == (["old"] * 3, ["new"], {1: "stored", 2: "unknown"})
 
 
+def restore_and_send_in_vain(net, office, forgotten=(OLD,)):
+    """Send messages at station 1, restore the sender, and let it send one that does not reach station 2."""
+    backup = deepcopy(office.disk)
+    net.lose = lambda *_: True
+    store(net, office, *forgotten)
+    office.disk, office.receipts, office.reach = backup, {}, {2}
+    office.boot(2)
+    net.wait_for(lambda: office.station == 2, COLLECTED)
+    office.misses = (Data, DataRun)
+    office.do(lambda core: core.submit(*NEW))
+
+
+@pytest.mark.parametrize("forgotten", [OLD, (b"old", None, Kind.BROADCAST)], ids=["direct", "echoed"])
+def test_the_first_new_message_is_not_confirmed_by_a_forgotten_one(forgotten):
+    net = Group(1, 2)
+    office, ada = net.attach(office=1, ada=2)
+    restore_and_send_in_vain(net, office, [forgotten])
+    net.lose = nothing
+    net.wait_for(lambda: office.receipts, COLLECTED)
+    net.drain()
+    assert (ada.got, office.receipts, office.got.count("StateLost")) == (["old"], {1: "unknown"}, 1)
+
+
+@pytest.mark.parametrize("station", [1, 2])
+def test_no_later_session_confirms_it_either(station):
+    net = Group(1, 2)
+    office, ada, _ = net.attach(office=1, ada=2, bob=2)
+    restore_and_send_in_vain(net, office)
+    office.suspend()
+    net.lose = nothing
+    net.run(3 * COLLECTED)
+    restart_all(net)
+    office.reach = {station}
+    office.boot(station)
+    net.drain()
+    assert (ada.got, office.receipts, office.got) == (["old"], {1: "unknown"}, ["StateLost"])
+
+
+def test_a_forgotten_message_that_awaits_its_second_copy_confirms_nothing():
+    net = Group(1, 2)
+    office, ada, bob = net.attach(office=1, ada=1, bob=1)
+    backup = deepcopy(office.disk)
+    net.hold = lambda *_: True
+    office.do(lambda core: core.submit(*OLD))
+    office.disk = backup
+    office.boot(1)
+    office.do(lambda core: core.submit(*NEW))
+    net.drain()
+    assert (ada.got, bob.got, office.got) == (["old"], ["new"], ["StateLost"])
+
+
 def test_the_search_goes_through_the_backlog_in_many_ticks(monkeypatch):
     monkeypatch.setattr(reuse, "PAGE", 2)
     monkeypatch.setattr(reuse, "TICK_BUDGET", 1)
@@ -197,6 +250,30 @@ def test_a_resent_message_that_one_station_refuses_is_a_duplicate(message):
     net.tick(2, lambda core: core.set_topics(Topics(senders=Senders(frozenset(), frozenset()))))
     resend(net, office, message)
     assert office.receipts == {1: "refused"}
+
+
+@pytest.mark.parametrize("state", ["as written", "compacted", "of 0.6.0"])
+def test_an_entry_from_any_earlier_session_confirms_the_message(state):
+    net = Group(1, 2, 3)
+    office, ada = net.attach(office=1, ada=3)
+    net.lose = lambda source, target, frame: 1 in (source, target)
+    office.misses = (Uack,)
+    office.do(lambda core: core.submit(*JOB))
+    office.misses = (Data, DataRun)
+    office.move(2)
+    net.wait_for(lambda: office.station == 2, COLLECTED)
+    office.suspend()
+    if state != "as written":
+        facts, office.disk = office.disk.snapshot(), AgentImage()
+        for fact in facts:
+            if state == "compacted" or not isinstance(fact, SentTo):
+                office.disk.apply(from_plain(to_plain(fact)))
+    net.lose = nothing
+    net.wait_for(lambda: ada.got, COLLECTED)
+    office.reach = {3}
+    office.boot(3)
+    net.drain()
+    assert (ada.got, office.got, office.receipts) == (["job"], [], {1: "stored"})
 
 
 def resend(net, office, message):
