@@ -354,6 +354,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
             retained = inbox.pages.forHello(),
             proof = host.identity.proof,
             unchangedFrom = if (token != null) host.outbox.lastChange + 1 else 0,
+            sentTo = host.outbox.sentToForHello(),
         )
         context.send(hello)
     }

@@ -320,7 +320,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         attachment.welcomed(welcome.stations)
         if (hasJoined && !isRenewed) host.inbox.notices.add(Notice.Type.STATE_LOST)
         isRenewed = false
-        val opened = Session(host, welcome, attachment.options)
+        val opened = Session(host, welcome, attachment.station, attachment.options)
         session = opened
         if (isLeaving) opened.leave()
         redelivery.sessionOpened(opened, attachment.station, hasJoined)

@@ -5,6 +5,7 @@ import roamcast.agent.OutboxFullException
 import roamcast.wire.BODY_BYTES_MAX
 import roamcast.wire.EMPTY
 import roamcast.wire.Kind
+import roamcast.wire.Vector
 
 private val PLACEHOLDER = Queued(Outgoing(Kind.MAIL, EXPIRED, EMPTY))
 
@@ -29,6 +30,10 @@ internal class Outbox(private val context: Context) {
 
     /** Messages up to this number may have been sent. */
     var highestSent = 0L
+        private set
+
+    /** By slot, the highest number that may have been sent to that station. Index 0 applies to every station. */
+    private var sentTo: Vector = listOf(0)
 
     /** No message after this number is a SUB or UNSUB. */
     var lastChange = 0L
@@ -44,12 +49,16 @@ internal class Outbox(private val context: Context) {
     private var bytes = 0L
 
     init {
-        val save = { mapOf("highest" to highest, "highestSent" to highestSent, "lastChange" to lastChange) }
+        // A release that does not know `sentTo` erases it with its first write, so it can never be out of date.
+        val save = {
+            mapOf("highest" to highest, "highestSent" to highestSent, "lastChange" to lastChange, "sentTo" to sentTo)
+        }
         context.state.cell("numbers", save) {
-            fields("highest", "highestSent", "lastChange") {
+            fields("highest", "highestSent", "lastChange", added = listOf("sentTo")) {
                 highest = natural()
                 highestSent = long(0, highest)
                 lastChange = long(0, highest)
+                sentTo = optional(listOf(highestSent)) { vector() }
             }
         }
         inherited = highest
@@ -74,6 +83,15 @@ internal class Outbox(private val context: Context) {
 
     /** Returns the remaining lifetime for a frame, in which 0 means no limit. */
     fun lifetimeOf(number: Long): Long = expiries[number]?.let { maxOf(1, it - context.now) } ?: 0
+
+    /** Returns how far each station may have the unacknowledged messages. An entry beyond that is another copy's. */
+    fun sentToForHello(): Vector =
+        sentTo.map { if (it < firstUnacked) 0 else it }.dropLastWhile { it == 0L }.ifEmpty { listOf(0) }
+
+    fun markSent(number: Long, slot: Int) {
+        highestSent = maxOf(highestSent, number)
+        sentTo = sentTo.toMutableList().apply { raise(slot, number) }
+    }
 
     /** Queues all messages and returns their numbers, or throws a RoamcastException and queues none. */
     fun extend(messages: List<Outgoing>, ttl: Long): List<Long> {
@@ -124,6 +142,7 @@ internal class Outbox(private val context: Context) {
         removeUpTo(highest)
         highest = 0
         highestSent = 0
+        sentTo = listOf(0)
         lastChange = 0
         inherited = 0
         val moved = kept.map { (number, entry) -> number to append(entry, formerExpiries[number] ?: NEVER) }

@@ -11,10 +11,11 @@ internal class RecordFormat<T>(val write: (T) -> Any?, val read: Elements.() -> 
 
 internal val ID_FORMAT = RecordFormat<MessageId>({ listOf(it.slot, it.n) }, { record { MessageId(slot(), natural()) } })
 
-/** Reads a map, as the sequence of the values with these names. */
-internal fun <T> Elements.fields(vararg names: String, read: Elements.() -> T): T {
+/** Reads a map, as the sequence of the values with these names. The fields that later releases have [added] follow. */
+internal fun <T> Elements.fields(vararg names: String, added: List<String> = emptyList(), read: Elements.() -> T): T {
     val map = map()
-    return Elements(names.map { if (it in map) map[it] else throw DecodeError("the field $it is missing") }).read()
+    val present = names.toList() + added.takeWhile { it in map }
+    return Elements(present.map { if (it in map) map[it] else throw DecodeError("the field $it is missing") }).read()
 }
 
 internal fun Elements.textMap(): Map<String, String> =

@@ -46,7 +46,7 @@ private const val NEVER_SENT = "$BAD_FRAME: a number that was never sent"
  * The constructor acknowledges the session, and sends the whole outbox. Nothing is repaired within a session. If a
  * frame is lost or invalid, [receive] returns why the session is over. [options] is null if that frame was lost.
  */
-internal class Session(private val host: Host, val welcome: Welcome, private val options: LinkOptions?) {
+internal class Session(private val host: Host, val welcome: Welcome, slot: Int, private val options: LinkOptions?) {
     /** The number of PONGs, the `end` of the last, and how many in a row found nothing unacknowledged. */
     class Pongs(var count: Long = 0, var end: Long? = null, var idle: Long = 0)
 
@@ -57,7 +57,7 @@ internal class Session(private val host: Host, val welcome: Welcome, private val
     private val epoch = welcome.epoch
 
     val openedAt = context.now
-    val uplink = Uplink(host, welcome)
+    val uplink = Uplink(host, welcome, slot)
     val pongs = Pongs()
 
     /** The query of the last PING. */

@@ -15,7 +15,7 @@ import kotlin.math.roundToLong
 private val PLACEHOLDER_REFUSALS = listOf("not sent in time $EXPIRED", "host '$EXPIRED' ", "no member host '$EXPIRED'")
 
 /** The sending half of a session, which transmits the outbox and turns the station's answers into receipts. */
-internal class Uplink(private val host: Host, private val welcome: Welcome) {
+internal class Uplink(private val host: Host, private val welcome: Welcome, private val slot: Int) {
     private class Refusal(val id: MessageId, val reason: String)
 
     private val context = host.context
@@ -130,7 +130,7 @@ internal class Uplink(private val host: Host, private val welcome: Welcome) {
             entry = entry.copy(timestamp = timestamps.next(context.now))
             outbox.queued[number] = entry
         }
-        outbox.highestSent = maxOf(outbox.highestSent, number)
+        outbox.markSent(number, slot)
         context.send(entry.message.toFrame(number, entry.timestamp))
         liveness.pings.recordSent()
         hasSent = true

@@ -57,9 +57,9 @@ private fun Hello.requiredElements(): List<Any?> =
         listOf(epoch, last, lastEpoch, cursor, firstUnacked, pingS)
 
 private fun Hello.optionalElements(): List<Any?> {
-    val hasMore = retained.first > 0 || proof.isNotEmpty() || unchangedFrom > 0
+    val added = trimmed(proof, unchangedFrom, sentTo)
     val vectors = token?.run { listOf(acked, given, past) }
-    return trimmed(vectors, if (hasMore) retained.toList() else null, proof, unchangedFrom)
+    return trimmed(vectors, if (retained.first > 0 || added.isNotEmpty()) retained.toList() else null) + added
 }
 
 /** Omits optional elements from the end while they are null, empty or 0. */

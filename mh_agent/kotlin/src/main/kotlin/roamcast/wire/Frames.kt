@@ -113,6 +113,7 @@ internal data class Hello(
     val retained: Pair<Long, Long> = 0L to 0L,
     val proof: ByteArray = EMPTY,
     val unchangedFrom: Long = 0,
+    val sentTo: Vector = emptyList(),
 ) : UpFrame
 
 internal data class Data(
