@@ -2,7 +2,7 @@
 
 import pytest
 
-from roamcast.middleware.model.host_frames import EXPIRED, Ack, Ask, Data, Ping, Rejected, Seen
+from roamcast.middleware.model.host_frames import EXPIRED, Ack, Ask, Data, Move, Ping, Rejected, Seen
 from roamcast.middleware.model.rows import Kind
 from tests.conformance.scripted.script import mail
 
@@ -46,6 +46,38 @@ def test_the_newest_proof_is_saved_and_returned(script):
     session.expect(Ack | Ping, cursor=0)
     script.crash()
     assert script.accept(last_number=2).hello.proof == b"from UACK", "the newest proof that is not empty is saved"
+
+
+def accept_at_s2(script):
+    """Return a new session at `s2`. An attempt at `s1` is redirected."""
+    s2 = script.s2
+    return script.answer(
+        lambda new: new.welcome() if new.connection.station is s2 else new.send(Move((s2.listed,))),
+        lambda new: new.received(Ack),
+        "a session at s2",
+    )
+
+
+@pytest.mark.quick
+def test_hello_states_how_far_each_station_may_have_the_unconfirmed_messages(script):
+    """With it, no station confirms a message by the entry of another copy of the state."""
+    host, at_s1 = script.open(), script.accept()
+    assert at_s1.hello.sent_to == (0,), "HELLO has `sent_to`"
+    host.send("bob", "first", "second")
+    at_s1.expect(Data, number=2)
+    at_s1.send(Move((script.s2.listed,)))
+    at_s2 = accept_at_s2(script)
+    host.send("bob", "third")
+    at_s2.expect(Data, number=3)
+    script.crash()
+    session = accept_at_s2(script)
+    assert session.hello.sent_to == (0, 2, 3), "`sent_to` names every station that may have a message, and is saved"
+
+    for confirmed, expected in [(2, (0, 0, 3)), (3, (0,))]:
+        session.confirm(confirmed)
+        session.end()
+        session = accept_at_s2(script)
+        assert session.hello.sent_to == expected, "`sent_to` leaves out confirmed messages and trailing zeros"
 
 
 @pytest.mark.needs("receipts")

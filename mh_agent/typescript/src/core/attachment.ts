@@ -354,6 +354,7 @@ export class Attachment {
       retained: inbox.pages.forHello(),
       proof: identity.proof,
       unchangedFrom: token ? outbox.lastChange + 1 : 0,
+      sentTo: outbox.sentToForHello(),
     });
   }
 }

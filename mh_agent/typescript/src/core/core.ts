@@ -327,7 +327,7 @@ export class Core {
       attachment.welcomed(frame.stations);
       if (hasJoined && !this.isRenewed) host.inbox.notices.add("state-lost");
       this.isRenewed = false;
-      this.session = new Session(host, frame, attachment.options);
+      this.session = new Session(host, frame, attachment.station, attachment.options);
       if (this.isLeaving) this.session.leave();
       this.redelivery.sessionOpened(this.session, attachment.station, hasJoined);
     }

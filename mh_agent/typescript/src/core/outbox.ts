@@ -7,8 +7,9 @@
 import { RoamcastError } from "../errors.js";
 import { EMPTY } from "../wire/bytes.js";
 import { countedSize } from "../wire/encode.js";
-import { BODY_BYTES_MAX, type Content, Kind } from "../wire/frames.js";
+import { BODY_BYTES_MAX, type Content, Kind, type Vector } from "../wire/frames.js";
 import type { Context } from "./context.js";
+import { raise } from "./resume-token.js";
 import { NEVER } from "./settings.js";
 import type { Table } from "./state.js";
 
@@ -62,6 +63,8 @@ export class Outbox {
   readonly expiries = new Map<number, number>();
   /** Messages up to this number come from the state, of which another copy may have run. */
   private inherited: number;
+  /** By slot, the highest number that may have been sent to that station. Index 0 applies to every station. */
+  private sentTo: number[];
   private bytes = 0;
 
   constructor(private readonly context: Context) {
@@ -70,10 +73,13 @@ export class Outbox {
       highest: this.highest,
       highestSent: this.highestSent,
       lastChange: this.lastChange,
+      // A release that does not know this field erases it with its first write, so it can never be out of date.
+      sentTo: this.sentTo,
     }));
     this.highest = this.inherited = stored?.highest ?? 0;
     this.highestSent = stored?.highestSent ?? 0;
     this.lastChange = stored?.lastChange ?? 0;
+    this.sentTo = stored?.sentTo ?? [this.highestSent];
     this.queued = state.table("outbox");
     for (const [number, entry] of this.queued.entries()) {
       this.bytes += countedSize(entry);
@@ -99,6 +105,18 @@ export class Outbox {
   /** The numbers of the entries that are not placeholders. */
   get pending(): number[] {
     return this.queued.entries().flatMap(([number, entry]) => (isPlaceholder(entry) ? [] : [number]));
+  }
+
+  /** Return how far each station may have the unacknowledged messages. An entry beyond that is another copy's. */
+  sentToForHello(): Vector {
+    const numbers = this.sentTo.map((number) => (number < this.firstUnacked ? 0 : number));
+    while (numbers.length > 1 && !numbers[numbers.length - 1]) numbers.pop();
+    return numbers;
+  }
+
+  markSent(number: number, slot: number): void {
+    this.highestSent = Math.max(this.highestSent, number);
+    raise(this.sentTo, slot, number);
   }
 
   /** Queue all messages or none, and return their numbers. Throws RoamcastError. */
@@ -150,6 +168,7 @@ export class Outbox {
     const unknown = entries.filter(([n, entry]) => n <= doubtful && (n > this.highestSent || !isPlaceholder(entry)));
     this.removeUpTo(this.highest);
     this.highest = this.highestSent = this.lastChange = this.inherited = 0;
+    this.sentTo = [0];
     const kept = entries.filter(([n, entry]) => n > doubtful && !isPlaceholder(entry));
     return {
       unknown: unknown.map(([number]) => number),

@@ -48,11 +48,12 @@ export class Session {
   constructor(
     private readonly host: Host,
     readonly welcome: Welcome,
+    slot: number,
     private readonly options: LinkOptions | null,
   ) {
     this.openedAt = host.context.now;
     this.liveUplink = new LiveUplink(this.openedAt);
-    this.uplink = new Uplink(host, welcome);
+    this.uplink = new Uplink(host, welcome, slot);
     this.uplink.settle();
     host.identity.keepProof(welcome.proof);
     host.inbox.open(welcome);

@@ -25,6 +25,7 @@ export class Uplink {
   constructor(
     private readonly host: Host,
     private readonly welcome: Welcome,
+    private readonly slot: number,
   ) {
     if (!welcome.grant) return;
     this.timestamps = new Timestamps(host.identity.incarnation32);
@@ -120,7 +121,7 @@ export class Uplink {
       entry = { ...entry, timestamp: this.timestamps.next(context.now) };
       outbox.queued.set(number, entry);
     }
-    outbox.highestSent = Math.max(outbox.highestSent, number);
+    outbox.markSent(number, this.slot);
     context.send(this.frameOf(number, entry));
     liveness.pings.recordSent();
     this.hasSent = true;

@@ -22,13 +22,9 @@ function elementsOf(f: UpFrame): unknown[] {
     case "hello": {
       const token = f.token && [f.token.acked, f.token.given, f.token.past];
       const start = [1, f.version, f.name, f.incarnation, f.ephemeral, f.epoch, f.last, f.lastEpoch, f.cursor];
-      const hasMore = f.retained[0] > 0 || f.proof.length > 0 || f.unchangedFrom > 0;
-      return [
-        ...start,
-        f.firstUnacked,
-        f.pingS,
-        ...trimmed(token, hasMore ? f.retained : null, f.proof, f.unchangedFrom),
-      ];
+      const added = trimmed(f.proof, f.unchangedFrom, f.sentTo);
+      const retained = added.length || f.retained[0] ? f.retained : null;
+      return [...start, f.firstUnacked, f.pingS, ...trimmed(token, retained), ...added];
     }
     case "ack":
       return [2, f.epoch, f.cursor, ...trimmed(f.acked)];

@@ -93,6 +93,7 @@ export interface Hello {
   retained: readonly [number: number, after: number];
   proof: Uint8Array;
   unchangedFrom: number;
+  sentTo: Vector;
 }
 
 interface Durable extends Content {
