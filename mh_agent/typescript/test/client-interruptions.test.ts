@@ -38,6 +38,19 @@ test("a tab that has slept through a sign-out observes nothing of the next sign-
   assert.deepEqual([frozen.status.state, observed], ["signed-out", []]);
 });
 
+test("a second message with the same key is observed, also if it comes as a redelivery", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const origin = new Origin(t);
+  const [first, second] = await origin.three();
+  const [saved, observed]: [string[], string[]] = [[], []];
+  second.observe((event) => observed.push(textOf(event)));
+  first.onEvent((event) => (textOf(event) === "twin" && !event.redelivered ? fail() : saved.push(textOf(event))));
+  origin.station.mail("first");
+  origin.station.twin("twin");
+  await origin.pass(5);
+  assert.deepEqual({ saved, observed }, { saved: ["first", "twin"], observed: ["first", "twin"] });
+});
+
 test("a send from before a sign-out does not reach the next sign-in through an owner that cannot read", async (t) => {
   const origin = new Origin(t);
   const [first, frozen] = await origin.three();

@@ -45,6 +45,12 @@ export class Station {
     this.stream();
   }
 
+  /** Send another message with the number of the first mail, as a sender does after its state was restored. */
+  twin(text: string): void {
+    this.mails.push(["bob", 7, 1, MAIL, latin1(text)]);
+    this.stream();
+  }
+
   reply(sender: string, key: MessageKey | null, text: string): void {
     this.mails.push([sender, 7, this.mails.length + 1, MAIL, latin1(text), [[], key]]);
     this.stream();

@@ -8,6 +8,7 @@
 
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
+import { crc32 } from "../wire/bytes.js";
 import { type Candidate, Election } from "./election.js";
 import type { Activity, Setup } from "./environment.js";
 import { BATCH_MAX, Handlers } from "./handlers.js";
@@ -58,7 +59,7 @@ export class Tab implements Candidate {
   private announcement: Announcement | null = null;
   private id: string | undefined;
   private newestCall = 0;
-  /** The keys of the latest messages that the observers have had. */
+  /** The keys and checksums of the latest messages that the observers have had. */
   private readonly observedKeys = new Set<string>();
   private hasContinuedSignOut = false;
   private isStarted = false;
@@ -276,7 +277,8 @@ export class Tab implements Candidate {
   private observed(event: ClientEvent): void {
     const keys = this.observedKeys;
     if (event.type === "message") {
-      const key = event.key.join("/");
+      // A sender whose state was restored may have given the same key to another message.
+      const key = [...event.key, crc32(event.body), event.mail, event.topic].join("/");
       if (event.redelivered && keys.has(key)) return;
       if (keys.add(key).size > BATCH_MAX) keys.delete(keys.values().next().value as string);
     } else if (event.type === "subscription" || event.type === "state-lost") {
