@@ -59,8 +59,9 @@ test("a message is resent to another station only when that is durable", async (
   const hasSent = () => socket.frames.some(([kind]) => kind === DATA);
   const release = hold(store);
   await socket.welcome();
-  assert.deepEqual([hasSent(), (await restarted(t, store)).sentTo], [false, [0, 1]]);
+  const whileWriting = [hasSent(), (await restarted(t, store)).sentTo];
   release();
+  assert.deepEqual(whileWriting, [false, [0, 1]]);
   await settle();
   assert.deepEqual([hasSent(), (await restarted(t, store)).sentTo], [true, [0, 1, 0, 1]]);
 });
