@@ -3,33 +3,34 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Subscription
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
-from roamcast.mss_station.backend.bridge.keys import key_text, storable
+from roamcast.mss_station.backend.bridge.keys import key_text, respelled, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
 from roamcast.mss_station.backend.bridge.usage import Usage
 
 TIME_MAX: Final = 250_000_000_000.0
 """Seconds since 1970 that every driver's type for timestamps can hold."""
 
-# The bridge is the only writer, so NOT EXISTS suffices. ON CONFLICT would wait for a worker who holds the known row.
-# schema_1.sql explains the heads.
+# This adds nothing if a key is known. The bridge is the only writer, so NOT EXISTS suffices. ON CONFLICT would wait for
+# a worker who holds the known row. schema_1.sql explains the heads.
 INSERT: Final = f"""
-WITH added AS (
+WITH new AS (
+    SELECT * FROM ROWS FROM (json_to_recordset(%(rows)s::json) AS (
+        key text, kind text, sender text, direct boolean, topic text, retained boolean, stamp bigint, headers jsonb,
+        raw_headers text, in_reply_to text, start integer, size integer, time float8, expires_at float8
+    )) WITH ORDINALITY
+), added AS (
     INSERT INTO roamcast.inbox
         (key, kind, sender, direct, topic, retained, stamp, headers, raw_headers, in_reply_to, body, time, expires_at)
     SELECT key, coalesce(kind, 'message'), coalesce(sender, ''), coalesce(direct, false), topic,
         coalesce(retained, false), stamp, coalesce(headers, '{{}}'), convert_to(raw_headers, 'UTF8'), in_reply_to,
         substr(%(bodies)b, start, size), to_timestamp(time), to_timestamp(expires_at)
-    FROM ROWS FROM (json_to_recordset(%(rows)s::json) AS (
-        key text, kind text, sender text, direct boolean, topic text, retained boolean, stamp bigint, headers jsonb,
-        raw_headers text, in_reply_to text, start integer, size integer, time float8, expires_at float8
-    )) WITH ORDINALITY AS new
-    WHERE NOT EXISTS (SELECT FROM roamcast.inbox AS known WHERE known.key = new.key COLLATE "C")
+    FROM new WHERE NOT EXISTS (SELECT FROM roamcast.inbox WHERE key = ANY (ARRAY(SELECT key COLLATE "C" FROM new)))
     ORDER BY ordinality
     RETURNING id, sender, {ROW_BYTES} AS size
 ), headed AS (
@@ -38,26 +39,55 @@ WITH added AS (
 )
 SELECT sender, count(*), sum(size), pg_notify(%(channel)s, '') FROM added GROUP BY sender
 """
+KNOWN: Final = "SELECT key, direct, topic, headers, in_reply_to, body FROM roamcast.inbox WHERE key = ANY (%s)"
+
+_Row = tuple[dict[str, Any], bytes]
+"""The columns that differ from their defaults, and the body."""
 
 
 def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> dict[str, Usage]:
-    """Add the rows of `events` to the open transaction, except those with known keys. Return their sums by sender."""
-    rows: dict[object, dict[str, Any]] = {}
+    """Add the rows of `events` to the open transaction, except repeats. Return their sums by sender."""
+    rows = [row for event in events if (row := _row_of(event, host)) is not None]
+    while rows:
+        keys = [columns["key"] for columns, _ in rows if "key" in columns]
+        if len(set(keys)) == len(keys) and (added := _insert_all(session, rows)):
+            return added
+        rows = list(_without_repeats(session, rows, keys))
+    return {}
+
+
+def _insert_all(session: DatabaseSession, rows: list[_Row]) -> dict[str, Usage]:
     bodies = bytearray()
-    for event in events:
-        if (converted := _row_of(event, host)) is not None:
-            row, body = converted
-            row["start"], row["size"] = len(bodies) + 1, len(body)
-            bodies += body
-            rows.setdefault(row.get("key", len(rows)), row)
-    if not rows:
-        return {}
-    values = {"rows": json.dumps(list(rows.values())), "bodies": bodies, "channel": session.database.inbox_channel}
+    for columns, body in rows:
+        columns["start"], columns["size"] = len(bodies) + 1, len(body)
+        bodies += body
+    listed = json.dumps([columns for columns, _ in rows])
+    values = {"rows": listed, "bodies": bodies, "channel": session.database.inbox_channel}
     return {sender: Usage(count, size) for sender, count, size, _ in session.run(INSERT, values)}
 
 
-def _row_of(event: Event, host: str) -> tuple[dict[str, Any], bytes] | None:
-    """Return the columns that differ from their defaults, and the body; or None if the event gets no row."""
+def _without_repeats(session: DatabaseSession, rows: list[_Row], keys: list[str]) -> Iterator[_Row]:
+    """Drop the repeats, and respell the key of a different message to which a restored sender has given a known one."""
+    known = _contents(session, keys)
+    for columns, body in rows:
+        if "key" in columns:
+            get = columns.get
+            content = [get("direct"), get("topic"), get("headers", {}), get("in_reply_to"), body]
+            while known.get(columns["key"], content) != content:
+                columns["key"] = respelled(columns["key"])
+                known |= _contents(session, [columns["key"]])
+            if columns["key"] in known:
+                continue
+            known[columns["key"]] = content
+        yield columns, body
+
+
+def _contents(session: DatabaseSession, keys: list[str]) -> dict[str, list[object]]:
+    return {key: content for key, *content in session.run(KNOWN, [keys])}
+
+
+def _row_of(event: Event, host: str) -> _Row | None:
+    """Return the event's row, or None if it gets none."""
     if isinstance(event, Message | Live):
         is_echo = event.sender == host and not event.mail
         return None if is_echo else (_message_row(event), event.body)

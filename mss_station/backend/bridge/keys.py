@@ -22,6 +22,11 @@ def read_key(text: str | None) -> MessageKey | None:
     return None if match is None else (match[1], int(match[2]), int(match[3]))
 
 
+def respelled(text: str) -> str:
+    """Return another text of the same key. A reply to it still names the message that its sender knows."""
+    return "/0".join(text.rsplit("/", 1))
+
+
 def storable(text: str) -> str:
     """Return text with U+FFFD in place of NUL, which PostgreSQL's text and jsonb cannot hold."""
     return text.replace("\0", "\ufffd")

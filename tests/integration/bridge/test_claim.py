@@ -37,7 +37,7 @@ def test_a_held_sender_is_passed_over_and_blocks_neither_others_nor_the_bridge(t
     one = tables.connect()
     assert claim(one, 1) == "a1"
     tables.add("a3 b2")
-    tables.add("again", key=("a", 1, 0))
+    tables.add("a1", key=("a", 1, 0))
     assert claim(tables.db) == "b1 b2"
     one.rollback()
     assert claim(one) == "a1 a2 a3"
