@@ -11,6 +11,9 @@ The search leaves an index of what it has read, for the stream's further entries
 
 A twin is delivered like any message. Its sender must continue as a new incarnation, and a host that gets both messages
 is notified of a gap, because its application may drop the second one as a repeat.
+
+If the new message has not reached any station, there is nothing to compare. `Hello.sent_to` then shows that the
+forgotten entry is not the sender's; see `SentBefore`.
 """
 
 from __future__ import annotations

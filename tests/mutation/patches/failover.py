@@ -28,6 +28,23 @@ MUTANTS = (
         ),
     ),
     Mutant(
+        "forgotten_entry_confirms_in_session",
+        "A UACK covers an entry that the agent has not sent to its station.",
+        Edit("middleware/custody/uplink.py", "Uplink.delivered", "row.slot != self.station.own", "False"),
+    ),
+    Mutant(
+        "forgotten_entry_confirms_in_welcome",
+        "A WELCOME covers an entry that the agent has not sent to its station.",
+        Edit("middleware/custody/arrival.py", "Arrival._has_entry_of_other_copy", "", "return False"),
+    ),
+    Mutant(
+        "undelivered_entry_unchecked",
+        "A session opens although an entry from another copy of the state awaits its second copy.",
+        Edit(
+            "middleware/custody/arrival.py", "Arrival._has_entry_of_other_copy", "sender in registry.entered", "False"
+        ),
+    ),
+    Mutant(
         "twins_without_gap",
         "A host gets two messages with one key, and no notice.",
         Edit("middleware/custody/reuse.py", "ReusedNumbers._prepare_gaps", "", "return []"),

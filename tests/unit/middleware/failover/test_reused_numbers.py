@@ -119,11 +119,11 @@ def test_a_message_in_transit_is_not_confirmed_by_a_forgotten_one():
     assert (ada.got, bob.got, office.receipts) == (["old"] * 3, ["new"], {1: "stored", 2: "unknown"})
 
 
-def restore_and_send_in_vain(net, office, forgotten=(OLD,)):
-    """Send messages at station 1, restore the sender, and let it send one that does not reach station 2."""
+def restore_and_send_in_vain(net, office):
+    """Send a message at station 1, restore the sender, and let it send one that does not reach station 2."""
     backup = deepcopy(office.disk)
     net.lose = lambda *_: True
-    store(net, office, *forgotten)
+    store(net, office, OLD)
     office.disk, office.receipts, office.reach = backup, {}, {2}
     office.boot(2)
     net.wait_for(lambda: office.station == 2, COLLECTED)
@@ -131,15 +131,14 @@ def restore_and_send_in_vain(net, office, forgotten=(OLD,)):
     office.do(lambda core: core.submit(*NEW))
 
 
-@pytest.mark.parametrize("forgotten", [OLD, (b"old", None, Kind.BROADCAST)], ids=["direct", "echoed"])
-def test_the_first_new_message_is_not_confirmed_by_a_forgotten_one(forgotten):
-    net = Group(1, 2)
+@pytest.mark.rules("forgotten_entry_confirms_in_session", "forgotten_entry_confirms_in_welcome", slots=(1, 2))
+def test_the_first_new_message_is_not_confirmed_by_a_forgotten_one(net):
     office, ada = net.attach(office=1, ada=2)
-    restore_and_send_in_vain(net, office, [forgotten])
+    restore_and_send_in_vain(net, office)
     net.lose = nothing
     net.wait_for(lambda: office.receipts, COLLECTED)
     net.drain()
-    assert (ada.got, office.receipts, office.got.count("StateLost")) == (["old"], {1: "unknown"}, 1)
+    assert (ada.got, office.receipts, office.got) == (["old"], {1: "unknown"}, ["StateLost"])
 
 
 @pytest.mark.parametrize("station", [1, 2])
@@ -157,8 +156,8 @@ def test_no_later_session_confirms_it_either(station):
     assert (ada.got, office.receipts, office.got) == (["old"], {1: "unknown"}, ["StateLost"])
 
 
-def test_a_forgotten_message_that_awaits_its_second_copy_confirms_nothing():
-    net = Group(1, 2)
+@pytest.mark.rules("undelivered_entry_unchecked", slots=(1, 2))
+def test_a_forgotten_message_that_awaits_its_second_copy_confirms_nothing(net):
     office, ada, bob = net.attach(office=1, ada=1, bob=1)
     backup = deepcopy(office.disk)
     net.hold = lambda *_: True

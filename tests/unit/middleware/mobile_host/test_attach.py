@@ -36,7 +36,8 @@ def test_first_hello_names_the_enrolling_station_and_follows_the_saved_incarnati
     assert isinstance(save.facts[0], NewIncarnation)
     assert save.facts[0].incarnation != 0
     assert connect == Connect(1, "tcp://s1:7001", b"k" * 40)
-    assert hello.frame == Hello(PROTOCOL_VERSION, "me", save.facts[0].incarnation, False, 1, 1, 0, 0, 1, 240)
+    incarnation = save.facts[0].incarnation
+    assert hello.frame == Hello(PROTOCOL_VERSION, "me", incarnation, False, 1, 1, 0, 0, 1, 240, sent_to=(0,))
 
 
 def test_welcome_is_saved_before_the_first_acknowledgement(rig):
