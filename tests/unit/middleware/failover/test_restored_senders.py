@@ -5,8 +5,6 @@ from __future__ import annotations
 from copy import deepcopy
 from random import Random
 
-import pytest
-
 from roamcast.middleware.model.host_frames import Data, DataRun, Uack, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
