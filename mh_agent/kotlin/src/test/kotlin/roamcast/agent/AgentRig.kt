@@ -24,7 +24,12 @@ import kotlin.test.assertTrue
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
 
-/** Runs a test with a scripted station, a store in memory, and a clock that the test can advance. */
+/**
+ * Runs a test with a scripted station, a store in memory, and a clock that the test can advance.
+ *
+ * The test's coroutines share one thread. A call to the agent does not yield that thread if the core answers first, so
+ * a test that needs another coroutine to run must join it, yield, or [settle].
+ */
 internal fun agentTest(test: suspend AgentRig.() -> Unit): Unit = runBlocking {
     withTimeout(60.seconds) {
         val rig = AgentRig(this)
@@ -90,7 +95,11 @@ internal val Event.bodyText: String get() = (this as BodyEvent).text
 
 internal suspend fun Agent.reaches(state: LinkState): Status = status.first { it.state == state }
 
-/** Lets the calls so far, and the test's coroutines that they wake, get as far as they can. */
+/**
+ * Lets the calls so far, and the test's coroutines that they wake, advance by at least five turns of the core.
+ *
+ * Timers may take longer, so wait for their effects themselves.
+ */
 internal suspend fun Agent.settle() = repeat(5) {
     receipts()
     yield()

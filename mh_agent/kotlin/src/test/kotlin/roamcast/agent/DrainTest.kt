@@ -1,11 +1,17 @@
 package roamcast.agent
 
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Job
+import kotlinx.coroutines.asCoroutineDispatcher
 import kotlinx.coroutines.awaitAll
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.delay
+import kotlinx.coroutines.launch
 import roamcast.wire.Detach
 import roamcast.wire.Ping
+import java.util.concurrent.Executor
+import java.util.concurrent.LinkedBlockingQueue
 import kotlin.test.Test
 import kotlin.test.assertEquals
 import kotlin.test.assertFalse
@@ -148,9 +154,30 @@ class DrainTest {
     fun `a job that replaces a cancelled one completes and suspends`() = agentTest {
         station.mail("1")
         val agent = open(suspended = true)
-        begin { agent.catchUp() }.cancel()
-        assertEquals(listOf("1"), agent.backlogTexts())
+        val cancelled = begin { agent.catchUp() }.apply { cancel() }
+        assertFalse(cancelled.isCompleted)
+        val seen = ArrayList<String>()
+        val isComplete = agent.drain {
+            cancelled.join()
+            seen.add(it.bodyText)
+        }
+        assertTrue(isComplete)
+        assertEquals(listOf("1"), seen)
         assertEquals(LinkState.OFF, agent.status.value.state)
+        assertEquals(1, station.frames.count { it is Detach })
+    }
+
+    @Test
+    fun `a cancelled job that outlasts its replacement suspends when it ends`() = agentTest {
+        station.mail("1")
+        val agent = open(suspended = true)
+        val steps = LinkedBlockingQueue<Runnable>()
+        val busy = CoroutineScope(Executor(steps::put).asCoroutineDispatcher())
+        busy.launch(start = CoroutineStart.UNDISPATCHED) { agent.catchUp() }.cancel()
+        assertEquals(listOf("1"), agent.backlogTexts())
+        assertEquals(LinkState.OPEN, agent.status.value.state)
+        generateSequence(steps::poll).forEach(Runnable::run)
+        agent.reaches(LinkState.OFF)
     }
 
     @Test

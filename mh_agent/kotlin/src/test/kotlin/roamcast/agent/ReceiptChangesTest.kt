@@ -8,6 +8,7 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.onEach
 import kotlinx.coroutines.flow.toList
 import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.yield
 import roamcast.core.Numbered
 import roamcast.core.Outcome
 import roamcast.wire.Reset
@@ -66,6 +67,7 @@ class ReceiptChangesTest {
         agent.resume()
         agent.flush()
         val stored = (1..12).flatMap { _ ->
+            yield() // the prompt collector shares this thread
             agent.sendMany("bob", List(500) { ByteArray(1) }).also { agent.flush() }.map { it.key }
         }
         assertEquals(expired, agent.receipts().map { it.key })

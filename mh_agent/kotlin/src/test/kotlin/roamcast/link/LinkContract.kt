@@ -18,6 +18,7 @@ import roamcast.wire.keyPairOf
 import roamcast.wire.latin1
 import java.io.Closeable
 import java.net.InetAddress
+import java.net.Proxy
 import java.net.ServerSocket
 import java.net.Socket
 import java.net.UnknownHostException
@@ -83,7 +84,9 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
         val silent = listen(backlog = 1)
         server = listenOnIpv6(silent.localPort)
         do {
-            val isBacklogFull = runCatching { own(Socket()).connect(silent.localSocketAddress, 200) }.isFailure
+            // With the default proxy settings, a thread that loses the CPU can time out before it has sent a request.
+            val socket = own(Socket(Proxy.NO_PROXY))
+            val isBacklogFull = runCatching { socket.connect(silent.localSocketAddress, 200) }.isFailure
         } while (!isBacklogFull)
         resolve = { listOf(LOOPBACK, server.inetAddress) }
     }
@@ -148,7 +151,8 @@ internal abstract class LinkContract(private val isRelay: Boolean) {
         val peer = establish()
         onCore { links.send(1, data(1, 70_000)) }
         assertContentEquals(encodeUp(data(1, 70_000)), peer.receive())
-        assertEquals(setOf(true), linkThreads().keys.map { it.isDaemon }.toSet())
+        // The core's thread is no daemon, and would otherwise be listed if it were still reading READY.
+        assertEquals(setOf(true), onCore(::linkThreads).keys.map { it.isDaemon }.toSet())
         peer.send(Cbor.encode(listOf(14, 7)))
         peer.socket.close()
         assertEquals(7, assertIs<Stale>(next()).highest)
