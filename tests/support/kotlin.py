@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -20,6 +21,7 @@ JDK_VERSION_MIN = 25
 MAVEN_VERSION_MIN = (3, 10)
 KTLINT = "com.pinterest.ktlint:ktlint-cli:1.8.0:jar:all"
 JUNIT_CONSOLE = "org.junit.platform:junit-platform-console:6.1.3"
+LINE_CHARS_MAX = 500
 
 
 @cache
@@ -49,15 +51,32 @@ def built() -> jvm.Build:
 def junit(*selection: str, tests: Sequence[Path] = (), **variables: str) -> str:
     """Run the Kotlin tests that options of JUnit's console select. At least one must run, and all must pass.
 
-    `tests` replaces the usual class path.
+    `tests` replaces the usual class path. An error starts with the failed assertions. The agent's log goes to stderr.
     """
     class_path = [*(tests or built().tests), *jvm.resolve(JUNIT_CONSOLE)]
     options = ["execute", "--disable-banner", "--disable-ansi-colors", "--details=summary", *selection]
-    output = jvm.run(
-        jvm.java(class_path, "org.junit.platform.console.ConsoleLauncher", *options), jvm.PROJECT, **variables
+    done = subprocess.run(
+        jvm.java(class_path, "org.junit.platform.console.ConsoleLauncher", *options),
+        cwd=jvm.PROJECT,
+        env=os.environ | variables,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        encoding="utf-8",
+        errors="replace",
+        timeout=jvm.TIMEOUT_S,
     )
-    assert re.search(r" [1-9]\d* tests successful", output), output
-    return output
+    sys.stderr.write(done.stderr)
+    if done.returncode or not re.search(r" [1-9]\d* tests successful", done.stdout):
+        raise AssertionError(_failures(done.stdout) or f"JUnit exited with {done.returncode}:\n{done.stdout}")
+    return done.stdout
+
+
+def _failures(output: str) -> str:
+    """Return the failures in JUnit's summary with their lines shortened, and only the frames of our own code."""
+    summary = re.search(r"^Failures \(\d+\):\n(.*?)(?:^Test run finished|\Z)", output, re.MULTILINE | re.DOTALL)
+    noise = re.compile(r"\s+(MethodSource |\[\.\.\.\]|(?!roamcast\.)[\w.$/<>@-]+\([^()]*\)$)")
+    lines = summary[1].splitlines() if summary else []
+    return "\n".join(line[:LINE_CHARS_MAX] for line in lines if not noise.match(line)).strip()
 
 
 def ktlint(*options: str) -> str:
