@@ -126,8 +126,8 @@ class Arrival:
             station.send_to_host(attempt.channel, Stale(state.epoch))
         elif has_reused or (is_current and (hello.last_epoch, hello.cursor) < (state.epoch, state.cursor)):
             self.reset(attempt)
-        elif self._has_entry_of_other_copy(attempt):
-            self._send_reset(attempt)  # without a warning, because the host may only have given up this attempt
+        elif self._has_entry_of_other_copy(attempt) or self._has_loss_of_other_copy(attempt, state):
+            self.reset(attempt, "info")  # no warning, because the host may only have given up this attempt
         else:
             return False
         return True
@@ -138,9 +138,17 @@ class Arrival:
         Earlier entries need no check: a station accepts no further number from an agent that disowns the last one.
         """
         station, sender, registry = self.station, attempt.host_id, self.station.registry
-        disowns = SentBefore(attempt.hello.first_unacked, attempt.hello.sent_to).disowns
-        is_delivered = disowns(registry.accepted_by.get(sender, 0), registry.delivered.get(sender, 0))
-        return is_delivered or (sender in registry.entered and disowns(station.own, registry.entered[sender]))
+        last = [(registry.accepted_by.get(sender, 0), registry.delivered.get(sender, 0))]
+        if sender in registry.entered:
+            last.append((station.own, registry.entered[sender]))
+        sent = SentBefore(attempt.hello.first_unacked, attempt.hello.sent_to)
+        return any(sent.disowns(slot, number, station.replacements) for slot, number in last)
+
+    def _has_loss_of_other_copy(self, attempt: Attempt, state: HostState) -> bool:
+        """Return whether WELCOME would confirm lost numbers. It lists them only if the host names a lost station."""
+        incarnation, _, last_lost = state.lost
+        is_unconfirmed = incarnation == attempt.host_id.incarnation and attempt.hello.first_unacked <= last_lost
+        return is_unconfirmed and attempt.hello.last not in self.station.view.final
 
     def _had_losing_number(self, attempt: Attempt) -> bool:
         """Return whether the last session belonged to a number that has lost its name to a concurrent enrolment.
@@ -173,17 +181,14 @@ class Arrival:
         is_covered = first is not None and first[1].n <= entry(hello.token.given, first[1].slot)
         return is_covered and self.sessions.evidence.names_lost_history(hello.last, hello.proof)
 
-    def reset(self, attempt: Attempt) -> None:
+    def reset(self, attempt: Attempt, level: str = "warning") -> None:
         """Send RESET: the named session is unknown, or the host's state has rolled back (restored or cloned)."""
         station = self.station
         host, incarnation = attempt.host_id
-        self._send_reset(attempt)
-        name, epoch = station.name_of(host), attempt.hello.epoch
-        station.notice("warning", "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
-
-    def _send_reset(self, attempt: Attempt) -> None:
-        last_number = self.station.registry.accepted(attempt.host_id)
-        self.station.send_to_host(attempt.channel, Reset(attempt.hello.epoch, last_number))
+        epoch = attempt.hello.epoch
+        station.send_to_host(attempt.channel, Reset(epoch, station.registry.accepted(attempt.host_id)))
+        name = station.name_of(host)
+        station.notice(level, "host-state-went-back", host=name, incarnation=incarnation & 0xFFFF, epoch=epoch)
 
     # ---- the start of the stream ----
 

@@ -115,6 +115,7 @@ class ReusedNumbers:
 
         Returns:
             Those entries if it differs from all; an empty list if it is a duplicate; None if a later tick must go on.
+            If the number only counts as delivered because it was lost with a station, the list has `row` itself.
         """
         station, origins = self.station, self.station.table.origins
         twins = []
@@ -136,7 +137,9 @@ class ReusedNumbers:
             for slot in unfinished:
                 self._extend(self.indexes[row.slot, slot], slot)
             streams = unfinished
-        return twins
+        incarnation, first_lost, last_lost = station.registry.state(row.host).lost
+        is_lost = incarnation == row.incarnation and first_lost <= row.number <= last_lost
+        return [row] if is_lost and not twins else twins
 
     def _excluded(self, origin: int, slot: int) -> int:
         """Return the number up to which the stream `slot` has no entry with the key of a further entry of `origin`."""

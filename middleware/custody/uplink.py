@@ -272,10 +272,11 @@ class Uplink:
 
     def delivered(self, row: Row) -> None:
         """Acknowledge a host's message that has been delivered here, whichever station has accepted it."""
+        station = self.station
         for session in tuple(self.downlink.sessions_of(row.host)):
             if session.host_id.incarnation != row.incarnation:
                 continue
-            if row.slot != self.station.own and session.sent_before.disowns(row.slot, row.number):
+            if row.slot != station.own and session.sent_before.disowns(row.slot, row.number, station.replacements):
                 # Either the host has moved on, or its state is an old copy. Its next HELLO shows which.
                 self.sessions.end(session.record, NoSession(), "the host has sent a message at another station")
                 continue

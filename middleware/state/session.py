@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
-from roamcast.middleware.model.rows import HostId, MessageId, Vector, entry
+from roamcast.middleware.model.rows import HostId, MessageId, Vector
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.sent_entries import SentEntries
 
@@ -74,12 +74,15 @@ class SentBefore(NamedTuple):
     first_unacked: int
     sent_to: Vector
 
-    def disowns(self, slot: int, number: int) -> bool:
-        """Return whether an entry of the station `slot` would confirm a message that the agent has not sent there."""
-        sent_to = self.sent_to
-        return (
-            bool(sent_to and slot) and number >= self.first_unacked and number > max(sent_to[0], entry(sent_to, slot))
-        )
+    def disowns(self, slot: int, number: int, replacements: Mapping[int, int]) -> bool:
+        """Return whether an entry of the station `slot` would confirm a message that the agent has not sent there.
+
+        An agent may take a station for the lost one whose key it has, so these count as one.
+        """
+        if not (self.sent_to and slot) or number < self.first_unacked:
+            return False
+        station = replacements.get(slot, slot)
+        return all(number > sent for at, sent in enumerate(self.sent_to) if replacements.get(at, at) in (0, station))
 
 
 @dataclass(slots=True, eq=False)

@@ -158,6 +158,8 @@ class ControlEntries:
                 state = replace(state, lossy=tuple(sorted({*state.lossy, *update.lossy})))
             if update.lost:
                 state = after_loss(state, update)
+                if update.lost[1] > station.registry.delivered.get(host_id, 0):
+                    consequences.append(partial(self._end_sessions_before_loss, host_id))
             if (state.home, state.epoch, state.life) != (before.home, before.epoch, before.life):
                 station.moved[update.host] = None
             writes.append(station.registry.put(state))
@@ -167,6 +169,11 @@ class ControlEntries:
         for consequence in consequences:
             consequence()
         self._watermark.renew()
+
+    def _end_sessions_before_loss(self, host_id: HostId) -> None:
+        """End the host's session, whose next UACK would confirm numbers that another copy of its state has lost."""
+        for record in self.station.stays(host_id):
+            self._sessions.end(record, NoSession(), "the host's messages were lost with a station")
 
     def _reported(self, update: HostProgress) -> list[Write]:
         """Raise a host's `reported`. That is no sign of life, so the rest of its state stays as it is."""

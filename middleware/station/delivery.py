@@ -108,6 +108,8 @@ class Delivery:
                 sender = row.host, row.incarnation
                 station.registry.delivered[sender], station.registry.accepted_by[sender] = row.number, row.slot
                 self._message_placed(row, place)
+            elif self._twins == [row]:
+                self._message_placed(row, place)
             elif self._twins:
                 self._message_placed(row, place, *self.reuse.twin_placed(row, self._twins))
             else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Subscription
 from roamcast.middleware.model.settings import SECOND
@@ -39,21 +39,38 @@ WITH new AS (
 )
 SELECT sender, count(*), sum(size), pg_notify(%(channel)s, '') FROM added GROUP BY sender
 """
-KNOWN: Final = "SELECT key, direct, topic, headers, in_reply_to, body FROM roamcast.inbox WHERE key = ANY (%s)"
+KNOWN: Final = """
+SELECT key, date_part('epoch', time), direct, topic, headers, in_reply_to, body FROM roamcast.inbox WHERE key = ANY (%s)
+"""
 
 _Row = tuple[dict[str, Any], bytes]
 """The columns that differ from their defaults, and the body."""
 
 
+class _Known(NamedTuple):
+    """What tells two messages with one key apart."""
+
+    time: float | None
+    content: list[object]
+
+    def is_repeated_by(self, other: _Known) -> bool:
+        """A resent message has another time, and the application may have edited the content of a row."""
+        return self.content == other.content or bool(self.time and other.time and abs(self.time - other.time) < 1e-5)
+
+
 def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> dict[str, Usage]:
     """Add the rows of `events` to the open transaction, except repeats. Return their sums by sender."""
     rows = [row for event in events if (row := _row_of(event, host)) is not None]
-    while rows:
-        keys = [columns["key"] for columns, _ in rows if "key" in columns]
-        if len(set(keys)) == len(keys) and (added := _insert_all(session, rows)):
-            return added
-        rows = list(_without_repeats(session, rows, keys))
-    return {}
+    keys = _keys(rows)
+    if rows and len(set(keys)) == len(keys) and (added := _insert_all(session, rows)):
+        return added
+    rows = list(_without_repeats(session, rows))
+    # If no key has changed, a trigger of the application has taken all rows, and must not get them again.
+    return _insert_all(session, rows) if rows and _keys(rows) != keys else {}
+
+
+def _keys(rows: list[_Row]) -> list[str]:
+    return [columns["key"] for columns, _ in rows if "key" in columns]
 
 
 def _insert_all(session: DatabaseSession, rows: list[_Row]) -> dict[str, Usage]:
@@ -66,24 +83,23 @@ def _insert_all(session: DatabaseSession, rows: list[_Row]) -> dict[str, Usage]:
     return {sender: Usage(count, size) for sender, count, size, _ in session.run(INSERT, values)}
 
 
-def _without_repeats(session: DatabaseSession, rows: list[_Row], keys: list[str]) -> Iterator[_Row]:
+def _without_repeats(session: DatabaseSession, rows: list[_Row]) -> Iterator[_Row]:
     """Drop the repeats, and respell the key of a different message to which a restored sender has given a known one."""
-    known = _contents(session, keys)
+    known = _known(session, _keys(rows))
     for columns, body in rows:
         if "key" in columns:
             get = columns.get
-            content = [get("direct"), get("topic"), get("headers", {}), get("in_reply_to"), body]
-            while known.get(columns["key"], content) != content:
+            new = _Known(get("time"), [get("direct"), get("topic"), get("headers", {}), get("in_reply_to"), body])
+            while not known.get(columns["key"], new).is_repeated_by(new):
                 columns["key"] = respelled(columns["key"])
-                known |= _contents(session, [columns["key"]])
-            if columns["key"] in known:
+                known |= _known(session, [columns["key"]])
+            if known.setdefault(columns["key"], new) is not new:
                 continue
-            known[columns["key"]] = content
         yield columns, body
 
 
-def _contents(session: DatabaseSession, keys: list[str]) -> dict[str, list[object]]:
-    return {key: content for key, *content in session.run(KNOWN, [keys])}
+def _known(session: DatabaseSession, keys: list[str]) -> dict[str, _Known]:
+    return {key: _Known(time, content) for key, time, *content in session.run(KNOWN, [keys])} if keys else {}
 
 
 def _row_of(event: Event, host: str) -> _Row | None:

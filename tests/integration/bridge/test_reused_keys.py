@@ -46,6 +46,23 @@ def test_a_retained_message_that_comes_again_is_a_repeat(tables):
     assert add(tables, message("job", topic="t", time=2.0, retained=True)) == 0
 
 
+def test_a_row_that_the_application_has_redacted_still_stops_its_repeat(tables):
+    time = 1_800_000_000.123457
+    add(tables, message("secret", time=time))
+    tables.db.execute("UPDATE roamcast.inbox SET body = ''")
+    assert (add(tables, message("secret", time=time)), add(tables, message("new", time=time + 1))) == (0, 1)
+
+
+def test_a_trigger_that_takes_all_rows_gets_each_once(tables):
+    tables.db.execute("""
+        CREATE TABLE taken (key text);
+        CREATE FUNCTION take() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO taken VALUES (NEW.key); RETURN NULL; END';
+        CREATE TRIGGER take BEFORE INSERT ON roamcast.inbox FOR EACH ROW EXECUTE FUNCTION take()
+    """)
+    assert (add(tables, message("job")), tables.all("SELECT key FROM taken")) == (0, [("ada/7/4",)])
+
+
 @pytest.mark.long
 def test_both_messages_of_a_phone_that_is_restored_during_a_partition_can_be_answered(database, tmp_path):
     state, backup = tmp_path / "ada.state", tmp_path / "backup"

@@ -30,7 +30,7 @@ MUTANTS = (
     Mutant(
         "forgotten_entry_confirms_in_session",
         "A UACK covers an entry that the agent has not sent to its station.",
-        Edit("middleware/custody/uplink.py", "Uplink.delivered", "row.slot != self.station.own", "False"),
+        Edit("middleware/custody/uplink.py", "Uplink.delivered", "row.slot != station.own", "False"),
     ),
     Mutant(
         "forgotten_entry_confirms_in_welcome",
@@ -43,6 +43,21 @@ MUTANTS = (
         Edit(
             "middleware/custody/arrival.py", "Arrival._has_entry_of_other_copy", "sender in registry.entered", "False"
         ),
+    ),
+    Mutant(
+        "lost_number_hides_message",
+        "A message counts as a duplicate of one that no station has.",
+        Edit("middleware/custody/reuse.py", "ReusedNumbers.twins_of", "is_lost and not twins", "False"),
+    ),
+    Mutant(
+        "lost_number_confirms_in_session",
+        "A UACK covers a number that another copy of the state has lost.",
+        Edit("middleware/station/control_entries.py", "ControlEntries._end_sessions_before_loss", "", "return"),
+    ),
+    Mutant(
+        "lost_number_confirms_in_welcome",
+        "A WELCOME covers a lost number without listing it.",
+        Edit("middleware/custody/arrival.py", "Arrival._has_loss_of_other_copy", "", "return False"),
     ),
     Mutant(
         "twins_without_gap",

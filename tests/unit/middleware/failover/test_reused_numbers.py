@@ -16,8 +16,9 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import DataBatch
 from roamcast.middleware.model.topics import Senders, Topic, Topics
 from roamcast.middleware.simulator.engine.items import with_request
+from roamcast.middleware.state.session import SentBefore
 from tests.unit.middleware.failover.group import COLLECTED, Group, nothing
-from tests.unit.middleware.failover.operations import events
+from tests.unit.middleware.failover.operations import events, lose
 
 OLD, NEW = (b"old", "ada", Kind.MAIL), (b"new", "bob", Kind.MAIL)
 JOB = (b"job", "ada", Kind.MAIL)
@@ -169,6 +170,45 @@ def test_a_forgotten_message_that_awaits_its_second_copy_confirms_nothing(net):
     assert (ada.got, bob.got, office.got) == (["old"], ["new"], ["StateLost"])
 
 
+def restore_after_a_loss(net, office):
+    """Lose the sender's message with station 1, let it report that at 2, and restore it at 3, which does not hear 2."""
+    backup = deepcopy(office.disk)
+    net.lose = lambda source, target, frame: 1 in (source, target)
+    store(net, office, OLD)
+    office.suspend()
+    lose(net, 1)
+    del net.disks[1]
+    net.lose = lambda *_: True
+    office.move(2)
+    net.wait_for(lambda: office.receipts == {1: "lost"}, COLLECTED)
+    office.disk, office.receipts, office.reach = backup, {}, {3}
+    office.boot(3)
+    net.wait_for(lambda: office.station == 3, COLLECTED)
+
+
+@pytest.mark.rules("lost_number_hides_message", copies=1)
+def test_a_lost_number_does_not_hide_a_new_message(net):
+    office, _, bob = net.attach(office=1, ada=2, bob=2)
+    restore_after_a_loss(net, office)
+    store(net, office, NEW)
+    net.drain()
+    assert (bob.got, office.receipts) == (["Discontinuity", "new"], {1: "stored"})
+
+
+@pytest.mark.rules("lost_number_confirms_in_session", "lost_number_confirms_in_welcome", copies=1)
+def test_a_lost_number_does_not_confirm_a_message_in_transit(net):
+    office, _, bob = net.attach(office=1, ada=2, bob=2)
+    restore_after_a_loss(net, office)
+    office.misses = (Data, DataRun)
+    office.do(lambda core: core.submit(*NEW))
+    net.lose = nothing
+    net.wait_for(lambda: net.cores[3].station.registry.delivered, COLLECTED)
+    office.misses = ()
+    office.send("next", to="bob")
+    net.drain()
+    assert ("StateLost" in office.got, bob.got) == (True, ["Discontinuity", "next"])
+
+
 def test_the_search_goes_through_the_backlog_in_many_ticks(monkeypatch):
     monkeypatch.setattr(reuse, "PAGE", 2)
     monkeypatch.setattr(reuse, "TICK_BUDGET", 1)
@@ -273,6 +313,12 @@ def test_an_entry_from_any_earlier_session_confirms_the_message(state):
     office.boot(3)
     net.drain()
     assert (ada.got, office.got, office.receipts) == (["job"], [], {1: "stored"})
+
+
+def test_an_agent_may_take_a_station_for_the_lost_one_that_it_replaces():
+    sent = SentBefore(5, (0, 6))
+    assert [sent.disowns(slot, 6, {1: 4, 3: 4}) for slot in (1, 2, 3, 4)] == [False, True, False, False]
+    assert sent.disowns(4, 7, {1: 4}) and sent.disowns(4, 6, {})
 
 
 def resend(net, office, message):
