@@ -16,21 +16,23 @@ from roamcast.mss_station.backend.bridge.usage import Usage
 TIME_MAX: Final = 250_000_000_000.0
 """Seconds since 1970 that every driver's type for timestamps can hold."""
 
-# This adds nothing if a key is known. The bridge is the only writer, so NOT EXISTS suffices. ON CONFLICT would wait for
-# a worker who holds the known row. schema_1.sql explains the heads.
+# If a key is known, this adds nothing and returns the sender NULL. The bridge is the only writer, so the check
+# suffices. ON CONFLICT would wait for a worker who holds the known row. schema_1.sql explains the heads.
 INSERT: Final = f"""
 WITH new AS (
     SELECT * FROM ROWS FROM (json_to_recordset(%(rows)s::json) AS (
         key text, kind text, sender text, direct boolean, topic text, retained boolean, stamp bigint, headers jsonb,
         raw_headers text, in_reply_to text, start integer, size integer, time float8, expires_at float8
     )) WITH ORDINALITY
+), known AS (
+    SELECT FROM roamcast.inbox WHERE key = ANY (ARRAY(SELECT key COLLATE "C" FROM new)) LIMIT 1
 ), added AS (
     INSERT INTO roamcast.inbox
         (key, kind, sender, direct, topic, retained, stamp, headers, raw_headers, in_reply_to, body, time, expires_at)
     SELECT key, coalesce(kind, 'message'), coalesce(sender, ''), coalesce(direct, false), topic,
         coalesce(retained, false), stamp, coalesce(headers, '{{}}'), convert_to(raw_headers, 'UTF8'), in_reply_to,
         substr(%(bodies)b, start, size), to_timestamp(time), to_timestamp(expires_at)
-    FROM new WHERE NOT EXISTS (SELECT FROM roamcast.inbox WHERE key = ANY (ARRAY(SELECT key COLLATE "C" FROM new)))
+    FROM new WHERE NOT EXISTS (SELECT FROM known)
     ORDER BY ordinality
     RETURNING id, sender, {ROW_BYTES} AS size
 ), headed AS (
@@ -38,6 +40,7 @@ WITH new AS (
     WHERE NOT EXISTS (SELECT FROM roamcast.heads WHERE sender = first.sender FOR KEY SHARE SKIP LOCKED)
 )
 SELECT sender, count(*), sum(size), pg_notify(%(channel)s, '') FROM added GROUP BY sender
+UNION ALL SELECT NULL, 0, 0, NULL FROM known
 """
 KNOWN: Final = """
 SELECT key, date_part('epoch', time), direct, topic, headers, in_reply_to, body FROM roamcast.inbox WHERE key = ANY (%s)
@@ -61,26 +64,29 @@ class _Known(NamedTuple):
 def insert(session: DatabaseSession, host: str, events: Sequence[Event]) -> dict[str, Usage]:
     """Add the rows of `events` to the open transaction, except repeats. Return their sums by sender."""
     rows = [row for event in events if (row := _row_of(event, host)) is not None]
-    keys = _keys(rows)
-    if rows and len(set(keys)) == len(keys) and (added := _insert_all(session, rows)):
-        return added
-    rows = list(_without_repeats(session, rows))
-    # If no key has changed, a trigger of the application has taken all rows, and must not get them again.
-    return _insert_all(session, rows) if rows and _keys(rows) != keys else {}
+    while rows:
+        if (added := _insert_all(session, rows)) is not None:
+            return added
+        rows = list(_without_repeats(session, rows))
+    return {}
 
 
 def _keys(rows: list[_Row]) -> list[str]:
     return [columns["key"] for columns, _ in rows if "key" in columns]
 
 
-def _insert_all(session: DatabaseSession, rows: list[_Row]) -> dict[str, Usage]:
+def _insert_all(session: DatabaseSession, rows: list[_Row]) -> dict[str, Usage] | None:
+    """Add all rows, or add none and return None if a key is known or occurs twice."""
+    if len(keys := _keys(rows)) > len(set(keys)):
+        return None
     bodies = bytearray()
     for columns, body in rows:
         columns["start"], columns["size"] = len(bodies) + 1, len(body)
         bodies += body
     listed = json.dumps([columns for columns, _ in rows])
     values = {"rows": listed, "bodies": bodies, "channel": session.database.inbox_channel}
-    return {sender: Usage(count, size) for sender, count, size, _ in session.run(INSERT, values)}
+    added = {sender: Usage(count, size) for sender, count, size, _ in session.run(INSERT, values)}
+    return None if None in added else added
 
 
 def _without_repeats(session: DatabaseSession, rows: list[_Row]) -> Iterator[_Row]:
@@ -99,7 +105,7 @@ def _without_repeats(session: DatabaseSession, rows: list[_Row]) -> Iterator[_Ro
 
 
 def _known(session: DatabaseSession, keys: list[str]) -> dict[str, _Known]:
-    return {key: _Known(time, content) for key, time, *content in session.run(KNOWN, [keys])} if keys else {}
+    return {key: _Known(time, content) for key, time, *content in session.run(KNOWN, [keys])}
 
 
 def _row_of(event: Event, host: str) -> _Row | None:

@@ -53,6 +53,20 @@ def test_a_row_that_the_application_has_redacted_still_stops_its_repeat(tables):
     assert (add(tables, message("secret", time=time)), add(tables, message("new", time=time + 1))) == (0, 1)
 
 
+def test_a_batch_is_kept_if_its_known_row_is_pruned_between_two_statements(tables, monkeypatch):
+    add(tables, message("old"))
+    run = tables.session.run
+
+    def prune_and_run(query, values):
+        if query == inbox.KNOWN:
+            tables.db.execute("DELETE FROM roamcast.inbox")
+        return run(query, values)
+
+    monkeypatch.setattr(tables.session, "run", prune_and_run)
+    add(tables, message("old"), message("next", ("ada", 7, 5)))
+    assert ("ada/7/5", "next") in tables.all(ROWS)
+
+
 def test_a_trigger_that_takes_all_rows_gets_each_once(tables):
     tables.db.execute("""
         CREATE TABLE taken (key text);
