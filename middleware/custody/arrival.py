@@ -89,6 +89,8 @@ class Arrival:
         if start is None or (is_new and not order and not attempt.is_failover and attempt.former != LOST):
             self.reset(attempt)
             return Outcome.ANSWERED
+        if self._refuse_unknown_receipt(attempt):
+            return Outcome.ANSWERED
         update = self._preparation(attempt, state, start, is_new)
         if update != HostProgress(*attempt.host_id):
             if station.may_write:
@@ -149,6 +151,20 @@ class Arrival:
         incarnation, _, last_lost = state.lost
         is_unconfirmed = incarnation == attempt.host_id.incarnation and attempt.hello.first_unacked <= last_lost
         return is_unconfirmed and attempt.hello.last not in self.station.view.final
+
+    def _refuse_unknown_receipt(self, attempt: Attempt) -> bool:
+        """If the host claims a receipt that its former station has not given, answer it and return True."""
+        # Suppose that this station has gone back, and that the host has missed the UACK with the proof of that. In a
+        # session, its next message would follow a gap in the numbers, and would wait for ever.
+        station, hello = self.station, attempt.hello
+        accepted = station.registry.accepted(attempt.host_id)
+        if attempt.state is None or hello.first_unacked <= accepted + 1:
+            return False
+        if self.sessions.doubt_history(attempt.host_id.number, hello.first_unacked - 1):
+            station.send_to_host(attempt.channel, Reset(hello.epoch, accepted))
+        else:
+            station.refuse(attempt.channel, "bad-claim", "the host names a receipt that no station has given")
+        return True
 
     def _had_losing_number(self, attempt: Attempt) -> bool:
         """Return whether the last session belonged to a number that has lost its name to a concurrent enrolment.
@@ -349,10 +365,6 @@ class Arrival:
             station.merge_clock(attempt.state.hlc)
             writes.append(PutClock(station.hlc))
         self.sessions.live.inherit(attempt.state.extensions)
-        delivered = station.registry.accepted(attempt.host_id)
-        if attempt.hello.first_unacked > delivered + 1:
-            numbers = {"una": attempt.hello.first_unacked, "lastseq": delivered}
-            station.notice("alarm", "host-knows-more", host=attempt.host_id.number, **numbers)
 
     def _limit_joins(self, host: int) -> None:
         """Make room for another unconfirmed join of the name."""

@@ -17,6 +17,7 @@ from hashlib import blake2b
 from hmac import compare_digest
 from itertools import accumulate, pairwise
 
+from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.rows import HostId, MessageId
 from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
@@ -65,6 +66,11 @@ class RollbackEvidence:
         values = position, run, slot, n, min(number, NUMBER_MAX)
         content = b"".join(map(int.to_bytes, values, FIELD_BYTES, strict=True))
         return content + self._mac(host, content)
+
+    def may_have_missed(self, channel: Channel) -> None:
+        """Have the next UACK or PONG repeat the proof, because a full queue has dropped frames."""
+        if (session := self._station.channels.get(channel)) is not None:
+            session.proven = 0
 
     def _mac(self, host: int, content: bytes) -> bytes:
         return blake2b(content + host.to_bytes(8), digest_size=MAC_BYTES, key=self._key).digest()

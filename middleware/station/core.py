@@ -430,6 +430,7 @@ class StationCore:
             prev: The `prev` field of the first `Deliver` that the channel did not accept in the last tick, if any.
         """
         self.places.block(channel, prev)
+        self.sessions.evidence.may_have_missed(channel)
 
     def channel_writable(self, channel: Channel) -> None:
         """Resume delivery to a channel whose send queue may have drained."""
