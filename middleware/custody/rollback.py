@@ -68,7 +68,7 @@ class RollbackEvidence:
         return content + self._mac(host, content)
 
     def may_have_missed(self, channel: Channel) -> None:
-        """Have the next UACK or PONG repeat the proof, because a full queue has dropped frames."""
+        """Have the next UACK or PONG repeat the proof, because its frame may have been dropped."""
         if (session := self._station.channels.get(channel)) is not None:
             session.proven = 0
 

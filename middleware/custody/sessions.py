@@ -290,11 +290,12 @@ class Sessions:
             absent_from=first_lost if len(lost) > ABSENT_MAX else 0,
             lifetimes=True,
             live_delta=settings.live_delta,
-            is_alone=self._is_alone,
+            is_alone=self.is_alone,
         )
 
     @property
-    def _is_alone(self) -> bool:
+    def is_alone(self) -> bool:
+        """Whether the group has no other member."""
         return len(self.station.view.counted) == 1
 
     def expect_member(self) -> None:
@@ -304,7 +305,7 @@ class Sessions:
         on after the peer's snapshot, and that its host received m and lost power. Its token would not show m, so the
         peer could admit the host without m, and the host's reply to m would overtake m there.
         """
-        if self._is_alone:
+        if self.is_alone:
             for session in list(self.station.channels.values()):
                 self.end(session.record, NoSession(), "a second station is joining")
 

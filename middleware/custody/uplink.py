@@ -146,6 +146,7 @@ class Uplink:
         self.station = station
         self._isolation = isolation
         self.live = live
+        live.before_entries = self._precede_echoes
         self.subscriptions = subscriptions
         self.downlink = downlink
         self.places = downlink.places
@@ -324,6 +325,11 @@ class Uplink:
         if self._uack:
             self._send_uacks()
 
+    def _precede_echoes(self) -> None:
+        """At a lone station, send the UACKs now, because its agents accept no own message before its UACK."""
+        if self._uack and self.sessions.is_alone:
+            self._send_uacks()
+
     def _send_uacks(self) -> None:
         station = self.station
         early = {channel: number for channel, number in self._early.items() if number}
@@ -337,6 +343,8 @@ class Uplink:
             if (session := station.channels.get(channel)) is not None and session.record is record:
                 last_number = station.registry.delivered.get(session.host_id, 0)
                 is_first = early.get(channel) == last_number
+                if not is_first:  # it may repeat a lost UACK, and no receipt should come without its proof
+                    self.sessions.evidence.may_have_missed(channel)
                 proof = self.sessions.evidence.proof(session, precedes_commit=is_first)
                 uack = SendHost(channel, Uack(session.epoch, last_number, *session.last_id, proof))
                 (first if is_first else station.out).append(uack)

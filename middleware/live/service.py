@@ -23,7 +23,7 @@ compared clocks with its peers again, for at most 8 s.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -93,6 +93,8 @@ class Live:
         """The wall clock minus the monotonic clock in the previous tick."""
         self._floors = FloorQueue(station)
         self._own = OwnQueue(station)
+        self.before_entries: Callable[[], None] = lambda: None
+        """Called before MSG frames are emitted ahead of a live message."""
         self._early: list[Deliver | SendLive] = []
         """The frames emitted before the end of this tick, which `flush` checks again."""
         self._revoked: set[Channel] = set()
@@ -361,6 +363,7 @@ class Live:
 
     def _emit_entries(self) -> None:
         """Emit the shared frames of the entries delivered so far, which precede the next live message."""
+        self.before_entries()
         out = self.station.out
         first = len(out)
         self._collect_revoked()

@@ -352,6 +352,9 @@ class Session:
             before = position
             sub = item if item.kind is _SUB else None
             if own:
+                # Only the UACK has the proof, without which nobody could show that a lone station has gone back.
+                if self.is_station_alone and item.number in self.outbox.entries:
+                    return "frame lost"
                 self._own_message_received(item)
             inbox.put(position, item, own)
         if frame.last < before:

@@ -80,6 +80,16 @@ def test_hello_states_how_far_each_station_may_have_the_unconfirmed_messages(scr
         assert session.hello.sent_to == expected, "`sent_to` leaves out confirmed messages and trailing zeros"
 
 
+@pytest.mark.quick
+def test_at_a_lone_station_an_own_message_does_not_replace_its_lost_uack(script):
+    """Only the UACK has the proof with which the host could reveal a rollback."""
+    host, session = script.open(), script.accept(is_alone=True)
+    host.send(session.hello.name, "to myself")
+    session.expect(Data, number=1)
+    session.deliver(session.own(1, 1, Kind.MAIL, "to myself"))
+    assert script.accept().hello.first_unacked == 1, "the agent attaches again, and its message is still unconfirmed"
+
+
 @pytest.mark.needs("receipts")
 def test_a_placeholder_is_recognised_by_its_number_whatever_the_refusal_says(script):
     host = script.open()

@@ -147,6 +147,8 @@ export class Session {
     // A retained message shares the position of its SUB, and says nothing about the outbox.
     const own = frame.entries.filter(([at, item], i) => identity.isOwn(item) && frame.entries[i - 1]?.[0] !== at);
     if (own.some(([, item]) => item.number > outbox.highest)) return "bad frame: a number that was never sent";
+    // Only the UACK has the proof, without which nobody could show that a lone station has gone back.
+    if (this.welcome.isAlone && own.some(([, item]) => item.number >= outbox.firstUnacked)) return LOST;
     for (const [, item] of own) this.uplink.returned(item);
     this.uplink.timestamps?.follow(frame.clock);
     inbox.putFrame(frame);

@@ -151,6 +151,8 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
             host.identity.isOwn(item) && frame.entries.getOrNull(index - 1)?.first != position
         }
         if (own.any { (_, item) -> item.number > outbox.highest }) return NEVER_SENT
+        // Only the UACK has the proof, without which nobody could show that a lone station has gone back.
+        if (welcome.isAlone && own.any { (_, item) -> item.number >= outbox.firstUnacked }) return LOST
         for ((_, item) in own) uplink.returned(item)
         uplink.timestamps?.follow(frame.clock)
         inbox.putFrame(frame)
