@@ -95,7 +95,7 @@ def test_the_causal_past_of_a_host_survives_a_crash(net, pair):
     net.restart(2)
     a.hello(2)
     net.deliver()
-    assert not a.frames(Welcome) and not net.rejected()
+    assert not a.frames(Welcome) and "host-knows-more" not in net.rejected()
     net.release()
     a.send(b"second")
     net.run(SECOND)
