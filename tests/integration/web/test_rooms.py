@@ -47,6 +47,8 @@ def test_two_users_see_every_line_in_three_tabs_offline_and_through_killed_worke
     for app, text in zip([first, second, third, bob], said, strict=True):
         app.say(text)
         bob.shows(said[: said.index(text) + 1])
+    for app in (first, second, third):
+        app.shows(said)
 
     link.refuse()
     link.cut()
