@@ -51,7 +51,7 @@ _Row = tuple[dict[str, Any], bytes]
 
 
 class _Known(NamedTuple):
-    """What tells two messages with one key apart."""
+    """The time and the content of a message, which tell two messages with one key apart."""
 
     time: float | None
     content: list[object]
