@@ -192,6 +192,7 @@ class Driver:
             boot=boot,
             key=credential.keys.public,
             opened=self.instant(),
+            login=credential.login,
         )
 
     def instant(self) -> Instant:

@@ -40,6 +40,7 @@ class Status(TypedDict):
     via: Literal["direct", "relay"] | None
     problem: str | None
     key_refused: bool
+    lapsed: bool
     waiting: Waiting | None
     outbox: int
     in_hand: int

@@ -72,6 +72,10 @@ class Attachment:
         """The slot of the current connection's station."""
         self.problem: str | None = None
         """The reason why the host is not attached; None once it is."""
+        self.login = b""
+        """The pass for HELLO."""
+        self.is_lapsed = False
+        """Whether a station has refused that pass since the last session."""
         self._version_problem: str | None = None
         """Set if this round has met a station that is too old. That says more than the failures of the others."""
         self._declined: list[int] = []
@@ -203,6 +207,7 @@ class Attachment:
         liveness = self._session.liveness
         liveness.patience.welcomed(self._current.started, self.now, liveness.delay.shortest_round_trip)
         self.phase = Phase.OPEN
+        self.is_lapsed = False
         self.last = self.station
         self.roaming.attached(self.station)
         self.problem = self._version_problem = None
@@ -418,6 +423,7 @@ class Attachment:
                 proof=session.proof,
                 unchanged_from=0 if token is None else session.outbox.last_change + 1,
                 sent_to=session.outbox.sent_to,
+                login=self.login,
             )
         )
 

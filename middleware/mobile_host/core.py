@@ -96,6 +96,7 @@ class AgentCore:
         boot: the boot of the operating system, for a driver that uses `redelivery` and the session's `outcomes`.
         key: the host's public key. With it, a permanent end of the membership is saved, and settles the receipts.
         opened: the device's clocks at the start, against which the lifetimes in `image` continue.
+        login: the pass of its credential, if that has one.
     """
 
     def __init__(
@@ -111,6 +112,7 @@ class AgentCore:
         boot: str = "",
         key: str = "",
         opened: Instant = NO_INSTANT,
+        login: bytes = b"",
     ) -> None:
         self._key = key
         self._settings = settings
@@ -134,6 +136,7 @@ class AgentCore:
         self.keys = self._session.keys
         self.redelivery = Redelivery(image, settings, self._session, self._effects, boot)
         self._attachment = Attachment(name, stations, image, settings, self._effects, self._session, rng, ephemeral)
+        self._attachment.login = login
         self._fast_reconnect = FastReconnect(self._attachment, self._session)
         self._identity = Identity(enrolled_at, self._effects, self._session, self._attachment, rng)
         if image.incarnation == 0:
@@ -217,6 +220,15 @@ class AgentCore:
             self._attachment.abandon_handshakes()
             self._attachment.roaming.forget_failures()
             self._attachment.start_round(self._attachment.last)
+
+    def renew(self, login: bytes) -> None:
+        """Use a new pass. An open session continues with it, and a host without one attaches at once."""
+        self._attachment.login = login
+        self._attachment.is_lapsed = False
+        if self._attachment.phase is Phase.OPEN:
+            self._session.ping(login=login)
+        else:
+            self.network_changed()
 
     def reconnect_if_dead(self) -> None:
         """Test the link, and replace it within seconds if it is dead, because a drain has begun.
@@ -411,6 +423,7 @@ class AgentCore:
             "stations": [known for known, *_ in attachment.roaming.stations],
             "waiting": {"reason": wait.reason, "station": name(wait.station), "since": wait.since} if wait else None,
             "problem": attachment.problem or (self._bad_frame if self._at_bad_frame else session.problem),
+            "lapsed": attachment.is_lapsed,
             "outbox": len(session.outbox),
             "in_hand": session.inbox.buffered + self.parking.undelivered,
             "parked": len(self.parking),
@@ -610,6 +623,10 @@ class AgentCore:
         # learnt of the host yet, and a later run must then be free to try again.
         elif code == "gone" or (code == "revoked" and self._session.is_open):
             self._exclude(code, text)
+        elif code == "lapsed" and self._attachment.phase is Phase.ATTACHING:
+            # Another station may accept the pass: this one may not know its signer yet, or its clock may be fast.
+            self._attachment.is_lapsed = True
+            self._attachment.failed(f"refused: {code}: {text}")
         elif code in FINAL_CODES:
             self._finish(code, text)
         else:

@@ -612,11 +612,11 @@ class Session:
         self.inbox.ack(token)
         self._cursor_dirty = True
 
-    def ping(self, timeout: int | None = None) -> None:
-        """Send PING; `timeout` (microseconds) in place of the usual one."""
+    def ping(self, timeout: int | None = None, login: bytes = b"") -> None:
+        """Send PING; `timeout` (microseconds) in place of the usual one. `login` is a new pass."""
         self._cursor_reported()
         self.listing.sent = self.listing.due(self.outbox.first_unacked)
-        self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report(), self.listing.sent))
+        self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report(), self.listing.sent, login))
         self._live_uplink.pinged(self.now)
         self.liveness.pinged(self.now, bool(self.outbox) or self.inbox.unacknowledged > 0, timeout)
 

@@ -94,6 +94,8 @@ class Hello:
     sent_to: Vector = ()
     """By slot, the highest number from `first_unacked` on that this state may have sent to that station. Index 0
     applies to every station. It is empty if the agent does not state this."""
+    login: bytes = b""
+    """The pass of the host's newest credential; empty if it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +184,8 @@ class Ping:
     acked: Vector = ()
     query: int = 0
     """If not 0, the agent asks for the host's subscriptions. The PONG repeats this number."""
+    login: bytes = b""
+    """A pass that is newer than that of HELLO. It extends the session."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,6 +45,7 @@ FOLDER = Path(__file__).parent
 KEY = b"Yne@$w-vo<fVvi]a<NY6T1ed:M$fCG*[IaLV{hID"
 BIG = (1 << 63) - 1
 PROOF = bytes(range(16))
+PASS = bytes(range(82))
 
 BROADCAST = Item(3, 70_000, "anna", 0xDEADBEEF, 41, Kind.BROADCAST, b"good morning")
 MAIL = Item(0, 1, "zo\u00eb-\u96ea", 0, 1, Kind.MAIL, b"")
@@ -170,6 +171,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "topic-run": hf.TopicRun(7, 41, 1_000, "news", ((b"one", 0), (b"two", 1_700_000_000_000_000))),
     "hello-proof": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, proof=PROOF, unchanged_from=40),
     "hello-sent-to": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, sent_to=(0, 43, 0, 50)),
+    "hello-login": hf.Hello((1, 7), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, sent_to=(0, 43), login=PASS),
     "hello-retained": hf.Hello(
         (1, 6), "anna", HOST_ID[1], False, 9, 3, 8, 4711, 42, 5, hf.ResumeToken(ACKED, GIVEN, PAST), (40, HOST_ID[0])
     ),
@@ -179,6 +181,7 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     ),
     "ack-token": hf.Ack(9, 123_456, ACKED),
     "ping-query": hf.Ping(9, 123_456, (), 2),
+    "ping-login": hf.Ping(9, 123_456, ACKED, 2, PASS),
     "ping-token": hf.Ping(9, 123_456, ACKED),
     "topic-data-token": hf.TopicData(9, 43, 123_456, Kind.RETAINED, "weather/\u96ea", b"21.5", WALL),
 }

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys, generate, is_key
+from roamcast.transport.identity.passes import PASS_BYTES
 from roamcast.transport.identity.relay_urls import RELAYS_WANTED, relay_urls
 from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, Table, parse_table, read_table
 from roamcast.transport.limits import SLOT_MAX
@@ -21,6 +22,7 @@ SecretKey = str | bytes | bytearray | CurveKeys
 """A secret key as 40 characters of Z85, or its key pair."""
 
 _SHORTER_THAN_A_KEY = 32
+_PASS = re.compile(f"[0-9a-f]{{{2 * PASS_BYTES}}}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +50,8 @@ class Credential:
     """Pairs of a station's endpoint and the one that this host connects to instead, such as a forwarded port."""
     relays: tuple[str, ...] = ()
     """The URLs of the relays through which the stations can be reached too."""
+    login: bytes = field(default=b"", repr=False)
+    """The pass of a login that expires; empty if there is none."""
 
 
 def read_keys(table: Table) -> CurveKeys:
@@ -179,6 +183,13 @@ def read_relays(table: Table) -> tuple[str, ...]:
     return relays
 
 
+def read_pass(table: Table) -> bytes:
+    """Return the pass of a credential, if it has one. Raises KeyFileError."""
+    if "pass" not in table.values:
+        return b""
+    return bytes.fromhex(table.text("pass", _PASS, "unchanged; fetch the credential again"))
+
+
 def _credential_of(table: Table, secret: SecretKey | None = None) -> Credential:
     stations = read_stations(table)
     if secret is None and "secret" not in table.values:
@@ -186,4 +197,4 @@ def _credential_of(table: Table, secret: SecretKey | None = None) -> Credential:
     group, name = table.name("group"), table.name("name")
     keys = read_keys(table) if secret is None else _keys_with(table, secret)
     last = table.integer("last", 0, SLOT_MAX)
-    return Credential(group, name, keys, last, stations, read_routes(table), read_relays(table))
+    return Credential(group, name, keys, last, stations, read_routes(table), read_relays(table), read_pass(table))

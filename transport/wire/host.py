@@ -233,6 +233,7 @@ _PAGE_ENTRIES = array(group(NATURAL, Field(read_item, plain_item)), limits.MSG_E
 _DATA_KIND = Field(_read_data_kind, int)
 _LIFETIME = (NATURAL, NATURAL)
 _PROOF = octets(0, frames.PROOF_BYTES_MAX)
+_PASS = octets(0, 128)
 _TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
 _GRANT = optional(record(frames.Grant, VECTOR, VECTOR, NATURAL))
 
@@ -251,14 +252,14 @@ UP: Final[LinkSchema[frames.UpFrame]] = LinkSchema(
         POSITION,
         NATURAL,
         _PING_S,
-        added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL, VECTOR),
+        added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL, VECTOR, _PASS),
     ),
     Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
     MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY, later=_LIFETIME),
     MessageLayout(
         24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,), later=_LIFETIME
     ),
-    Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR, NATURAL)),
+    Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR, NATURAL, _PASS)),
     Layout(5, frames.Detach, NATURAL),
     Layout(6, frames.Leave, NATURAL),
     Layout(21, frames.Seen, NATURAL, PAIRS, NATURAL, NATURAL, _STORED),
