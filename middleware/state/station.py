@@ -78,6 +78,8 @@ REPLACED_KEPT = 16
 
 def not_a_member(name: str) -> str:
     """Return the reason for refusing a direct message to `name`, for which `StationState.is_member` is false."""
+    if name.startswith("@"):
+        return f"a host group such as {name!r} cannot be a recipient; send to each of its hosts, or publish on a topic"
     return f"host {name!r} is not enrolled, has left or was revoked"
 
 

@@ -46,6 +46,11 @@ def message_of(
             recipient = key[0]
         if (recipient is None) == (topic is None):
             raise ValueError(f"set either recipient or topic; the recipient '{EVERY_HOST}' is every host")
+        if recipient is not None and recipient.startswith("@"):
+            raise ValueError(
+                f"a host group such as {recipient!r} cannot be a recipient; "
+                "send a row to each of its hosts, as send_each does"
+            )
         if confirm and (topic is not None or recipient == EVERY_HOST):
             raise ValueError(
                 "confirm needs one recipient, so a topic message or a broadcast has no outcome; "
