@@ -12,6 +12,7 @@ from roamcast.middleware.causal_unicast.errors import MailRefused
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.errors import (
     HostRevoked,
+    HostsShutOut,
     InvalidHosts,
     MailReaderBusy,
     MailUnknown,
@@ -90,6 +91,7 @@ __all__ = [
     "Host",
     "HostRevoked",
     "HostStatus",
+    "HostsShutOut",
     "InvalidHosts",
     "KeyFileError",
     "MailLoss",

@@ -28,6 +28,15 @@ class UnknownHosts(NotFound):
         """Their names, in the order of the list."""
 
 
+class HostsShutOut(UsageError):
+    """A change of `login-exempt` would shut out hosts, and was not confirmed. Nothing has changed."""
+
+    def __init__(self, text: str, names: Sequence[str] = ()) -> None:
+        super().__init__(text)
+        self.names = tuple(names)
+        """The names of all those hosts."""
+
+
 class NameTaken(SchemaError):
     """A host or a topic of this name exists already. `Hosts.rekey` gives an enrolled host a new key."""
 

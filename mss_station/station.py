@@ -19,6 +19,7 @@ from roamcast.middleware.peer_link.core import Links
 from roamcast.middleware.peer_link.effects import Identity
 from roamcast.mss_station.config.grants import grant_command
 from roamcast.mss_station.config.keys import read_host_keys, recover
+from roamcast.mss_station.config.logins import PassIssuer
 from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
@@ -62,6 +63,7 @@ from roamcast.mss_station.services.forgetter import Forgetter
 from roamcast.mss_station.services.holds import Holds
 from roamcast.mss_station.services.invitations import Invitations
 from roamcast.mss_station.services.key_rotation import KeyInstaller, KeyProbes, KeyRotation, ProofSecret
+from roamcast.mss_station.services.logins import Logins
 from roamcast.mss_station.services.membership import MembershipService
 from roamcast.mss_station.services.peer_checks import PeerChecks
 from roamcast.mss_station.services.peer_list import PeerList
@@ -576,6 +578,7 @@ class Station:
         stack.callback(rotation.close)
         loop.every_second(lambda: rotation.poll(loop.clock.now()))
 
+        Logins(group=own.group, registry=registry, engine=engine)
         holds = Holds(own=own.id, registry=registry, engine=engine)
         waiting = WaitingHosts(engine, state.store.load_item)
         wakeups = self._start_wakeups(stack, engine, waiting)
@@ -635,6 +638,7 @@ class Station:
             checks=checks,
             handover=handover,
             holds=holds,
+            passes=PassIssuer(own.slot, registry, local.signer, engine.wall),
         )
 
     def _start_wakeups(self, stack: ExitStack, engine: Engine, waiting: WaitingHosts) -> Wakeups | None:

@@ -15,7 +15,7 @@ freezes its custody records until its successor has adopted them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -869,6 +869,10 @@ class StationCore:
     def attached_channels(self) -> Collection[Channel]:
         """The channels that have a session."""
         return self.station.channels.keys()
+
+    def attached_hosts(self) -> Iterator[tuple[Channel, int]]:
+        """Return the channel and the host number of each session."""
+        return ((channel, session.host_id.number) for channel, session in self.station.channels.items())
 
     def restate(self, restatement: Restatement, size: int) -> list[Logged]:
         """Return the next events of a restatement. See `Restatement.step`."""

@@ -17,8 +17,10 @@ from roamcast.mss_station.admin.entries import as_names, case_warnings, new_grou
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.config.host_updates import check_host
 from roamcast.mss_station.config.registry import ConfigRegistry
+from roamcast.mss_station.config.schema import setting_key
+from roamcast.mss_station.config.settings import LOGIN_EXEMPT
 from roamcast.mss_station.config.stored import host_keys, read_part
-from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, check_group
+from roamcast.mss_station.config.topic_schema import EVERYBODY, GROUP_PREFIX, check_group
 from roamcast.mss_station.errors import InvalidHosts, NotNow, SchemaError
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.errors import KeyFileError
@@ -178,11 +180,12 @@ class BatchEnrolment:
         return _Row(host, slot, key, has_file)
 
     def _check_keys(self, station: AdminSession, rows: dict[int, _Row]) -> None:
-        """Ask the station whether the keys that exist already are free."""
-        known = [(index, row) for index, row in rows.items() if row.key is not None and index not in self._problems]
+        """Ask the station whether the keys that exist already are free, and whether the hosts need `valid_until`."""
+        has_logins = read_part(self._path, [setting_key(LOGIN_EXEMPT)]).host_lists[LOGIN_EXEMPT] != (EVERYBODY,)
+        known = [(index, row) for index, row in rows.items() if (row.key or has_logins) and index not in self._problems]
         for start in range(0, len(known), CHECKS_PER_REQUEST):
             batch = known[start : start + CHECKS_PER_REQUEST]
-            hosts = [{"name": row.host.name, "key": row.key} for _, row in batch]
+            hosts = [{"name": row.host.name, "key": row.key, "groups": _groups(row.host.groups)} for _, row in batch]
             problems = _request_with_retries(station, {"command": "hosts check", "hosts": hosts})["problems"]
             for index, row in batch:
                 if row.host.name in problems:

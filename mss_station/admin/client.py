@@ -166,6 +166,17 @@ def look_up[T](path: Path, read: Callable[[], T]) -> T:
     return read()
 
 
+def read_rights(path: Path, name: str) -> Json:
+    """Return the `groups` of a host name, and whether it `is_listed` anywhere. It waits out a restart."""
+    pauses = _start_pauses(path)
+    while True:
+        try:
+            return _ask(path, {"command": "hosts rights", "name": name})
+        except ControlError, StationStarting:
+            if not next(pauses, False):
+                raise
+
+
 def await_catch_up(path: Path) -> None:
     """Wait while the station in `path` is catching up. Raises as `look_up`."""
     try:

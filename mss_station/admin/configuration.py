@@ -10,9 +10,10 @@ from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.entries import Change, ConfigEntry, config_entry, read_write
 from roamcast.mss_station.admin.groups import drop_requests, unknown_names
+from roamcast.mss_station.admin.logins import check_nobody_shut_out
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
-from roamcast.mss_station.config.settings import SETTINGS, host_lists
+from roamcast.mss_station.config.settings import LOGIN_EXEMPT, SETTINGS, host_lists
 from roamcast.mss_station.config.topic_schema import (
     GROUPS,
     TOPICS,
@@ -88,12 +89,14 @@ class Config:
             for write in reversed(read_history(self._path, key))
         )
 
-    def set(self, key: str, text: str) -> Change:
-        """Write an entry, given as the text that `mss-station config set` takes."""
+    def set(self, key: str, text: str, *, confirm: bool = False) -> Change:
+        """Write an entry, given as the text that `mss-station config set` takes. `confirm` is as in `Settings.set`."""
         is_list = key.startswith(GROUPS) or (key.startswith(TOPICS) and split_topic(key)[1])
         keep = check_names(key, parse_names(key, text)) if is_list else ()
         if key.removeprefix(schema.SETTINGS) in SETTINGS:  # a list that is far too long would not fit into a request
             config_text.read_value(key, text, None)
+        if key == schema.setting_key(LOGIN_EXEMPT) and not confirm:
+            check_nobody_shut_out(self._path, text)
         change = self._change({"command": "config set", "key": key, "text": text}, keep)
         warnings = [config_text.value_warning(key, text)]
         if key == schema.setting_key("copies") and change.writes[0].entry.value == 1:

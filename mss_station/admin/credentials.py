@@ -21,7 +21,14 @@ from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.system.files import StationInfo, dump_toml, read_station, write_new
 from roamcast.transport.durable_files import sync_folder
 from roamcast.transport.errors import KeyFileError
-from roamcast.transport.identity.credential import StationAddress, read_keys, read_relays, read_routes, read_stations
+from roamcast.transport.identity.credential import (
+    StationAddress,
+    read_keys,
+    read_pass,
+    read_relays,
+    read_routes,
+    read_stations,
+)
 from roamcast.transport.identity.curve import generate
 from roamcast.transport.identity.toml_files import read_table
 from roamcast.transport.limits import SLOT_MAX
@@ -42,18 +49,37 @@ class Issued:
     routes: tuple[tuple[str, str], ...] = ()
     """The routes that were added to an existing file."""
     relays: tuple[str, ...] = ()
+    login: str = field(default="", repr=False)
+    """The pass in hexadecimal; empty if the host's login does not expire."""
 
     def text(self) -> str:
         """Return the file's text."""
         secret = {} if self.secret is None else {"secret": self.secret}
+        login = {"pass": self.login} if self.login else {}
         identity = dump_toml(
-            {"group": self.group, "name": self.name, "public": self.public, **secret, "last": self.last}
+            {"group": self.group, "name": self.name, "public": self.public, **secret, "last": self.last, **login}
         )
         return with_routes(identity + relays_text(self.relays) + _stations_text(self.stations), dict(self.routes))
 
     def write(self, path: Path) -> None:
         """Atomically create the file, with mode 0600. Raises KeyFileError, also if it exists."""
         write_new(path, self.text(), 0o600)
+
+    def rewrite(self, path: Path) -> None:
+        """Atomically replace the file, following a symbolic link. It keeps its mode and owner. Raises KeyFileError."""
+        target = path.resolve()
+        temporary = target.with_name(f".{target.name}.{secrets.token_hex(4)}")
+        try:
+            self.write(temporary)
+            old = target.stat()
+            if old.st_uid != temporary.stat().st_uid:
+                os.chown(temporary, old.st_uid, old.st_gid)
+            temporary.chmod(stat.S_IMODE(old.st_mode))
+            temporary.replace(target)
+        except (KeyFileError, OSError) as error:
+            temporary.unlink(missing_ok=True)
+            raise KeyFileError(f"{path} is unchanged: {error}") from error
+        sync_folder(target.parent)
 
 
 @lru_cache(maxsize=1)
@@ -91,6 +117,7 @@ def read_issued(path: Path) -> Issued:
         stations=read_stations(table),
         routes=read_routes(table),
         relays=read_relays(table),
+        login=read_pass(table).hex(),
     )
 
 
@@ -160,8 +187,7 @@ class Issuer:
 def refresh_credential(directory: Path, path: Path) -> Issued:
     """Atomically replace the stations in the credential `path` by those that the station in `directory` knows.
 
-    Its relays are replaced too, if the group has that setting. The file keeps its mode and owner, and a symbolic
-    link is followed.
+    Its relays are replaced too, if the group has that setting.
 
     Raises:
         KeyFileError: The file cannot be read or written, or is not the credential of a current host of the group.
@@ -177,20 +203,7 @@ def refresh_credential(directory: Path, path: Path) -> Issued:
         issued = replace(issued, relays=issuer.relays)
     if (mismatch := _mismatch(own, read_part(directory, host_keys([issued.name])), issued)) is not None:
         raise KeyFileError(f"{path} is unchanged: {mismatch}")
-
-    target = path.resolve()
-    temporary = target.with_name(f".{target.name}.{secrets.token_hex(4)}")
-    try:
-        issued.write(temporary)
-        old = target.stat()
-        if old.st_uid != temporary.stat().st_uid:
-            os.chown(temporary, old.st_uid, old.st_gid)
-        temporary.chmod(stat.S_IMODE(old.st_mode))
-        temporary.replace(target)
-    except (KeyFileError, OSError) as error:
-        temporary.unlink(missing_ok=True)
-        raise KeyFileError(f"{path} is unchanged: {error}") from error
-    sync_folder(target.parent)
+    issued.rewrite(path)
     return issued
 
 

@@ -132,12 +132,13 @@ def membership_warnings(path: Path, groups_by_host: Mapping[str, Iterable[str]])
     return tuple(
         f"already enrolled, and so not added to group {group}: {some_names(missing)}; use `mss-station host-groups add`"
         for group, hosts in sorted(wanted.items())
-        if (missing := sorted(hosts.difference(_read(path, group).members(group))))
+        if (missing := sorted(hosts.difference(_read(path, group, hosts).members(group))))
     )
 
 
-def _read(path: Path, name: str) -> GroupRegistry:
-    return read_part(path, [group_key(name), member_key(name, "")]).topic_registry.host_groups
+def _read(path: Path, name: str, hosts: Iterable[str] = ("",)) -> GroupRegistry:
+    """Read a group. With `hosts`, other members may be missing, and the cost does not depend on the group's size."""
+    return read_part(path, [group_key(name), *(member_key(name, host) for host in hosts)]).topic_registry.host_groups
 
 
 def _bare(name: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -16,6 +16,7 @@ from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_crede
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.admin.host_list import read_host_list
+from roamcast.mss_station.admin.logins import read_valid_until
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -141,7 +142,7 @@ class Hosts:
         return tuple(hosts)
 
     def credential(self, name: str) -> str:
-        """Return a host's credential with the current stations and relays. It lacks the secret key.
+        """Return a host's credential with the current stations and relays. It lacks the secret key and any pass.
 
         Raises:
             NotFound: There is no such host.
@@ -201,6 +202,7 @@ class Hosts:
         public_key: str | None = None,
         groups: Iterable[str] = (),
         auto_trust: bool = False,
+        valid_until: datetime | str | None = None,
     ) -> Enrolment:
         """Add a host to the group. It has only the rights that are granted to it or to its host groups.
 
@@ -222,16 +224,21 @@ class Hosts:
             public_key: The key of a pair that the device generated (`roamcast.mh_agent.generate_keys`).
             groups: Host groups to add the host to, unless it is already enrolled. They are created if necessary.
             auto_trust: Also add it to the host group `trusted` if the setting `auto-trust` is on, as the command does.
+            valid_until: The end of the host's login, as a `datetime` with a time zone or as RFC 3339 text. A host needs
+                it exactly if the setting `login-exempt` does not cover it. To renew the login, repeat the call with a
+                later time and the same `public_key` or `out`. That changes nothing but the credential's pass.
 
         Raises:
             NameTaken: A host of this name is enrolled with another key, or was revoked (`HostRevoked`).
             NotNow: Too few stations answer. The message names the missing ones.
             OutcomeUnknown: The host may be enrolled. Repeat the call.
-            UsageError: The name or the key is invalid, or the key is taken.
+            UsageError: The name or the key is invalid, or the key is taken. `valid_until` is missing, has passed, or
+                would not be enforced.
             KeyFileError: `out` cannot be written, or holds something else.
         """
         public_key = public_key and public_key.strip()
         check_host(name, public_key)
+        until = read_valid_until(valid_until)
         issuer = Issuer(self._path)
         path = None if out is None else Path(out)
         registry = self._read([name])
@@ -254,7 +261,7 @@ class Hosts:
         else:
             issued = issuer.issue(name, public_key, slot)
         groups = [group.removeprefix(GROUP_PREFIX) for group in as_names(groups)]
-        row = {"name": name, "key": issued.public, "groups": groups}
+        row = {"name": name, "key": issued.public, "groups": groups, "until": until}
         request = {"command": "hosts enrol-many", "hosts": [row], "auto_trust": auto_trust}
         whole, station = self._register(issued, path, is_repeated, request, "be enrolled")
         (answer,) = whole["hosts"]
@@ -265,7 +272,7 @@ class Hosts:
             warnings += membership_warnings(self._path, {name: groups}) + left_out
             is_trusted = is_trusted and not left_out
         host = _host(HostRecord(**answer["host"]))  # another station's record may have won
-        credential = replace(issued, last=host.slot).text()
+        credential = replace(_with_pass(issued, answer, path), last=host.slot).text()
         return Enrolment(host, credential, warnings + station.warnings, station.single_copy, is_trusted)
 
     def enrol_many(
@@ -297,7 +304,14 @@ class Hosts:
         new = [NewHost(host) if isinstance(host, str) else host for host in rows]
         return BatchEnrolment(self._path, Path(out), skip_enrolled).run(new, progress or (lambda done, total: None))
 
-    def rekey(self, name: str, *, out: PathLike | None = None, public_key: str | None = None) -> Enrolment:
+    def rekey(
+        self,
+        name: str,
+        *,
+        out: PathLike | None = None,
+        public_key: str | None = None,
+        valid_until: datetime | str | None = None,
+    ) -> Enrolment:
         """Give a host a new key, for example because its device is lost.
 
         Each station disconnects the old device when it receives the change, and refuses its key until the group
@@ -307,15 +321,18 @@ class Hosts:
             name: The host's name.
             out: A file for the new credential, as for `enrol`.
             public_key: The key of a pair that the new device generated.
+            valid_until: The end of the new device's login, as for `enrol`.
 
         Raises:
             NotFound: There is no such host.
             HostRevoked: The host is revoked.
-            UsageError: The host has left, or the key is invalid or has been used before.
+            UsageError: The host has left, or the key is invalid or has been used before. `valid_until` is refused as
+                by `enrol`.
             KeyFileError: `out` cannot be written, or exists.
         """
         public_key = public_key and public_key.strip()
         check_host(name, public_key)
+        until = read_valid_until(valid_until)
         with absence_checked(self._path):
             host = self.get(name)
         if host.revoked:
@@ -334,9 +351,10 @@ class Hosts:
                 f"{source} the current key of host {name!r}, so nothing has changed; if an interrupted rekey has "
                 "installed that key, it is complete; otherwise use a new file or key"
             )
-        request = {"command": "hosts rekey", "name": name, "key": issued.public}
+        request = {"command": "hosts rekey", "name": name, "key": issued.public, "until": until}
         answer, station = self._register(issued, path, is_repeated, request, "have its new key")
-        return Enrolment(_host(HostRecord(**answer["host"])), issued.text(), station.warnings, station.single_copy)
+        credential = _with_pass(issued, answer, path).text()
+        return Enrolment(_host(HostRecord(**answer["host"])), credential, station.warnings, station.single_copy)
 
     def revoke(self, names: str | Iterable[str | NewHost], *, skip_unknown: bool = False) -> Removal:
         """Revoke one or many hosts permanently, and discard their waiting messages.
@@ -513,6 +531,15 @@ class Hosts:
             if path is not None and not is_repeated:
                 path.unlink(missing_ok=True)
             raise
+
+
+def _with_pass(issued: Issued, answer: Json, path: Path | None) -> Issued:
+    """Return the credential with the pass of the station's answer, if there is one, and write that into its file."""
+    if answer["pass"]:
+        issued = replace(issued, login=answer["pass"])
+        if path is not None:
+            issued.rewrite(path)
+    return issued
 
 
 def _refuse_stopped() -> NoReturn:

@@ -54,13 +54,17 @@ class Settings:
         """Return one setting."""
         return _describe(read_part(self._path, [schema.SETTINGS]), name)
 
-    def set(self, name: str, value: str | int | bool | timedelta | Iterable[str]) -> Change:
+    def set(self, name: str, value: str | int | bool | timedelta | Iterable[str], *, confirm: bool = False) -> Change:
         """Change a setting.
 
         Args:
             name: The setting's name.
             value: Text as on the command line (`"14d"`, `"256MiB"`), a count or a size in bytes, a `bool` for on and
                 off, a `timedelta`, or the names of hosts and host groups.
+            confirm: Change `login-exempt` even if enrolled hosts then need a login that expires.
+
+        Raises:
+            HostsShutOut: The change needs `confirm`. The error names the hosts.
         """
         if isinstance(value, timedelta):
             if setting(name).kind is not Kind.DURATION:
@@ -70,7 +74,7 @@ class Settings:
             value = "on" if value else "off"
         elif isinstance(value, Iterable) and not isinstance(value, str):
             value = ",".join(value) or "nobody"
-        return self._config.set(schema.setting_key(name), str(value))
+        return self._config.set(schema.setting_key(name), str(value), confirm=confirm)
 
     def reset(self, name: str) -> Change:
         """Return a setting to its default."""

@@ -25,7 +25,7 @@ from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.profiles import BACKEND, PROFILES
 from roamcast.mss_station.config.settings import AT_ONCE, SETTINGS, is_void
 from roamcast.mss_station.config.topic_schema import some_names
-from roamcast.mss_station.errors import NotFound
+from roamcast.mss_station.errors import HostsShutOut, NotFound
 from roamcast.mss_station.system.control import Json, NotRunning
 from roamcast.mss_station.system.markers import quoted
 from roamcast.transport.values import choice_argument, seconds_argument
@@ -69,6 +69,12 @@ def add_parsers(commands: Commands) -> None:
         nargs="+",
         help="For a setting, a duration (30d), a size (256MiB), a number or a word. For a permission or a host group, "
         "comma-separated names. For any other entry, one JSON object.",
+    )
+    parser.add_argument(
+        "--confirm",
+        action="store_true",
+        help="Change settings/login-exempt even if that shuts out enrolled hosts until they renew. Without this "
+        "option, the command lists those hosts and changes nothing.",
     )
 
     parser = add_command(
@@ -266,7 +272,11 @@ def _write_state(write: PastWrite) -> str:
 def put(options: argparse.Namespace) -> str:
     """Write an entry."""
     admin = admin_for_change(options.dir)
-    return _report(admin, options, admin.config.set(options.key, " ".join(options.value)))
+    try:
+        return _report(admin, options, admin.config.set(options.key, " ".join(options.value), confirm=options.confirm))
+    except HostsShutOut as error:  # its message names only the first hosts
+        print(json.dumps({"shut_out": error.names}) if options.json else "\n".join(error.names), flush=True)
+        raise
 
 
 @reports_interrupt

@@ -229,6 +229,12 @@ def _add_credential_arguments(parser: argparse.ArgumentParser) -> None:
         help="Public key (40 characters of Z85) that `mh-agent keygen` printed on the device. The credential then has "
         "no secret key until the device runs `mh-agent add-key`.",
     )
+    parser.add_argument(
+        "--valid-until",
+        metavar="TIME",
+        help="End of the host's login, such as 2030-05-01T17:00:00Z, for a host outside settings/login-exempt. To "
+        "renew the login in FILE, run `hosts enrol` with a later time.",
+    )
 
 
 class _WithAlias:
@@ -247,6 +253,7 @@ def enrol(options: argparse.Namespace) -> str:
         public_key=options.public_key,
         groups=split_names(options.groups or ""),
         auto_trust=options.groups is None,
+        valid_until=options.valid_until,
     )
     return _report(options, enrolment, f"host {options.name} enrolled")
 
@@ -255,7 +262,9 @@ def enrol(options: argparse.Namespace) -> str:
 def rekey(options: argparse.Namespace) -> str:
     """Replace the key of a host."""
     _await_first_start(options.dir)
-    enrolment = Admin(options.dir).hosts.rekey(options.name, out=_out(options), public_key=options.public_key)
+    enrolment = Admin(options.dir).hosts.rekey(
+        options.name, out=_out(options), public_key=options.public_key, valid_until=options.valid_until
+    )
     return _report(options, enrolment, f"host {options.name} has a new key, and its old one is shut out")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from roamcast.middleware.model.senders import Hosts, Senders
@@ -29,6 +29,11 @@ def read_hosts(setting: str, text: str) -> tuple[str, ...]:
     if len(" ".join(names)) > TEXT_BYTES_MAX:
         raise SchemaError(f"{setting}: {len(names)} names are too many for a setting; put the hosts into a group")
     return ("*",) if "*" in names else tuple(sorted(names))
+
+
+def covering_item(listed: Collection[str], name: str, groups: Iterable[str]) -> str | None:
+    """Return the item of a setting that stands for the host `name` in these host groups, or None."""
+    return next((item for item in ("*", name, *(f"@{group}" for group in sorted(groups))) if item in listed), None)
 
 
 def senders_of(host_set: Callable[[str], Hosts]) -> Senders:

@@ -46,6 +46,7 @@ NONE: Final = "none"
 MISSED_HEARTBEATS: Final = 3
 """By default, a peer is down after this many heartbeats. Send windows and gateways wait for it until then."""
 DEFAULT_DOWN_AFTER_MAX: Final = 15 * SECOND
+LOGIN_EXEMPT: Final = "login-exempt"
 FAILOVER: Final = "failover"
 """The setting that has only the value on. A store may hold off, which has no effect."""
 WITHDRAWN: Final = {
@@ -307,6 +308,14 @@ SETTINGS: Final = {
             "Maximum number of Subscription events that one host has caused and not yet acknowledged. A further "
             "subscribe or unsubscribe waits, and so do the host's later messages.",
             100,
+        ),
+        Setting(
+            LOGIN_EXEMPT,
+            Kind.HOSTS,
+            "Hosts whose logins never expire, such as a backend. Every other host is enrolled with valid_until, and "
+            "cannot attach after that time. A change that would shut out enrolled hosts names them, and needs "
+            "--confirm.",
+            "*",
         ),
         Setting(
             "quota-exempt",

@@ -397,7 +397,7 @@ class DeliveryLog:
             self._leave_segment()
         encoder, wall = self._encoder or self._open_segment(), self._wall()
         if encoder.header.key == key_id(self._signer.public):  # if the key has changed, the segment stays unsigned
-            self._append(encoder, encoder.trailer(wall, self._signer.sign_segment))
+            self._append(encoder, encoder.trailer(wall, self._signer.sign_bytes))
             self.head = self._seq, encoder.end
         self._close_file()
         self._encoder = None

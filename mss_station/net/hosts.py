@@ -194,6 +194,8 @@ class HostPort:
         self.live_output: LiveOutput[bytes, zmq.Frame] = LiveOutput(
             self._write_live, partial(metrics.count, "live_untaken")
         )
+        self.check_login: Callable[[Owner, bytes], str | None] = lambda owner, login: None
+        """Notes the pass that a host shows, and returns why the host may not attach with it, or None."""
         self._settings = settings
         self._metrics = metrics
         self._number_of = number_of
@@ -294,6 +296,8 @@ class HostPort:
                 count += len(frame.messages[1:])
             elif type(frame) is Hello:
                 count += HELLO_COST - 1
+            elif type(frame) is Ping and frame.login and self._take_attachment(owner, now):
+                self.check_login(owner, frame.login)  # a pass that is refused leaves the session's end as it is
             if channel in backlogs:
                 self._streams.flush(channel)
         self.is_flooded = queued == limit
@@ -459,12 +463,19 @@ class HostPort:
             self.send(channel, Refused("name", "the name in HELLO does not belong to this key"))
             self._count_bad_frame(channel, owner, now, "another host's name")
             return False
-        limits = self._settings
-        if not self._attachments.take(owner.number, now, limits.attach_burst, limits.attach_interval):
+        if not self._take_attachment(owner, now):
             self._metrics.count("reject.rate")
             self.send(channel, Refused("rate", "too many attachments; wait a second"))
             return False
+        if (refusal := self.check_login(owner, hello.login)) is not None:
+            self._metrics.count("reject.lapsed")
+            self.send(channel, Refused("lapsed", refusal))
+            return False
         return True
+
+    def _take_attachment(self, owner: Owner, now: int) -> bool:
+        """Return whether the host is within its rate of attachments, which also bounds the checks of its passes."""
+        return self._attachments.take(owner.number, now, self._settings.attach_burst, self._settings.attach_interval)
 
     def _reject_undecodable(self, channel: bytes, owner: Owner, now: int, error: DecodeError) -> None:
         if isinstance(error, OtherVersion):
@@ -641,9 +652,13 @@ class HostPort:
         if self._guard is not None:
             self._guard.keys_changed()
         for channel in [channel for channel, host in self._known.items() if host.number == number]:
-            self.send(channel, NoSession())  # the agent then reconnects at once, and reports that its key is refused
-            self.close(channel, answer=False)
-            self.failed[channel] = Failure(True, None)
+            self.end_session(channel)
+
+    def end_session(self, channel: bytes) -> None:
+        """End a connection, and report it to the core as lost. The agent reconnects at once, and learns the reason."""
+        self.send(channel, NoSession())
+        self.close(channel, answer=False)
+        self._mark_lost(channel)
 
     def forget(self, number: int) -> None:
         """Drop all state of a revoked host. Its next frame then fails the lookup of its name."""

@@ -7,6 +7,7 @@ from dataclasses import asdict
 from functools import partial
 
 from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.config.logins import PassIssuer
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topic_schema import is_family, member_name
 from roamcast.mss_station.config.topic_updates import NewVersions
@@ -23,6 +24,7 @@ def change_commands(
     slot: int,
     registry: ConfigRegistry,
     updates: Updates,
+    passes: PassIssuer,
     core: Callable[[], StationCore],
     has_left: Callable[[int], bool],
 ) -> dict[str, Handler]:
@@ -40,10 +42,11 @@ def change_commands(
         return {}
 
     def rekey(request: Json) -> Json:
-        name = str(request["name"])
+        name, key = str(request["name"]), str(request["key"])
         if (host := registry.named(name)) is not None and has_left(host.number):
             raise SchemaError(f"host {name!r} has left the group for good; enrol the device under a new name")
-        return {"host": asdict(updates.hosts.rekey(name, str(request["key"])))}
+        login = "" if host is None else passes.issue(name, key, request.get("until"))  # first, because it can refuse
+        return {"host": asdict(updates.hosts.rekey(name, key)), "pass": login}
 
     def add_topic(request: Json) -> Json:
         answer, name = _with_versions(updates.topics.commands["topics add"], request), request["name"]
@@ -53,7 +56,7 @@ def change_commands(
 
     lists = updates.topics.commands | updates.groups.commands
     return {
-        **Enroller(slot, registry, updates, core).commands,
+        **Enroller(slot, registry, updates, passes, core).commands,
         "hosts revoke": revoke,
         "hosts erase": erase,
         "hosts rekey": rekey,

@@ -7,6 +7,7 @@ from dataclasses import asdict
 
 from roamcast.middleware.errors import Error
 from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.config.logins import PassIssuer
 from roamcast.mss_station.config.profiles import AUTO_TRUST, TRUSTED
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
@@ -24,10 +25,13 @@ class Enroller:
         core: Returns the core, or raises Error if it cannot take a host now.
     """
 
-    def __init__(self, slot: int, registry: ConfigRegistry, updates: Updates, core: Callable[[], StationCore]) -> None:
+    def __init__(
+        self, slot: int, registry: ConfigRegistry, updates: Updates, passes: PassIssuer, core: Callable[[], StationCore]
+    ) -> None:
         self._slot = slot
         self._registry = registry
         self._updates = updates
+        self._passes = passes
         self._core = core
         self._counted: StationCore | None = None
         """The core whose host numbers `_highest` includes."""
@@ -38,14 +42,14 @@ class Enroller:
         }
 
     def _check(self, request: Json) -> Json:
-        """Return, by name, why hosts cannot be enrolled. Nothing changes."""
-        if self._are_enrolled(request["hosts"]):
-            return {"problems": {}}
-        number = self._next_number(self._core())
+        """Return, by name, why hosts cannot be enrolled. Nothing changes. A key may be None."""
+        keyed = [row for row in request["hosts"] if row["key"] is not None]
+        number = 0 if self._are_enrolled(keyed) else self._next_number(self._core())
         problems = {}
         for row in request["hosts"]:
             try:
-                self._record(row, number)
+                is_new = row["key"] is None or self._record(row, number)[1]
+                self._passes.check(row["name"], None, row["groups"] if is_new else ())
             except SchemaError as error:
                 problems[row["name"]] = str(error)
         return {"problems": problems}
@@ -66,7 +70,7 @@ class Enroller:
         """Enrol all hosts or none.
 
         A host that is already enrolled with the same key stays as it is. It got its groups in the commit that enrolled
-        it, so adding them again could only undo a later `host-groups drop`.
+        it, so adding them again could only undo a later `host-groups drop`. It only gets a new pass.
         """
         core, number = None, 0
         if not self._are_enrolled(rows):  # a repetition works even where no host can be added
@@ -77,23 +81,27 @@ class Enroller:
         members: dict[str, list[str]] = {}
         for row in rows:
             record, is_new = self._record(row, number)
-            checked.append((record, is_new))
             number += is_new
-            for group in row.get("groups", ()):
+            for group in row["groups"]:
                 check_group(group)
                 if is_new:
                     members.setdefault(group, []).append(record.name)
-        if len({record.name for record, _ in checked} | {record.key for record, _ in checked}) < 2 * len(checked):
+            login = self._passes.issue(record.name, record.key, row.get("until"), row["groups"] if is_new else ())
+            checked.append((record, is_new, login))
+        if len({record.name for record, *_ in checked} | {record.key for record, *_ in checked}) < 2 * len(checked):
             raise SchemaError("two hosts of the request have the same name or key")
         for group, names in members.items():
             self._updates.groups.add(group, names)
-        for record, is_new in checked:
+        for record, is_new, _ in checked:
             if is_new and core is not None:
                 self._updates.hosts.publish(record)
                 core.enrol(record.number, record.name)
                 self._highest = record.number
         similar = self._registry.similar_hosts
-        return [{"host": asdict(record), "new": is_new, "similar": similar(record.name)} for record, is_new in checked]
+        return [
+            {"host": asdict(record), "new": is_new, "pass": login, "similar": similar(record.name)}
+            for record, is_new, login in checked
+        ]
 
     def _are_enrolled(self, rows: Sequence[Json]) -> bool:
         return all(self._updates.hosts.enrolled(str(row["name"]), str(row["key"])) for row in rows)

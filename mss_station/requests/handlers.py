@@ -11,6 +11,7 @@ from roamcast.middleware.errors import Error
 from roamcast.middleware.model.config_records import Version
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.core import StationCore
+from roamcast.mss_station.config.logins import PassIssuer
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import SETTINGS
 from roamcast.mss_station.config.topic_updates import past_topics
@@ -70,6 +71,7 @@ class CommandHandlers:
         checks: PeerChecks,
         handover: ConfigHandover,
         holds: Holds,
+        passes: PassIssuer,
     ) -> None:
         self._catching_up = catching_up
         self._checks = checks
@@ -80,7 +82,7 @@ class CommandHandlers:
         self._rotation = rotation
         self._keys = keys
         updates = Updates(registry, lambda: engine.replicator.entries, self._put, lambda: past_topics(path))
-        changes = change_commands(slot, registry, updates, self._core_for_enrolment, self._has_left)
+        changes = change_commands(slot, registry, updates, passes, self._core_for_enrolment, self._has_left)
         self._retirement = Retirement(path, slot, registry, engine, self._put)
         self._replication = Replication(slot, registry, engine)
         self._started_at = engine.clock.now()
@@ -90,6 +92,7 @@ class CommandHandlers:
         changes["hosts erase-absent"] = partial(self._erase_absent, updates)
         self._commands: dict[str, Callable[[Client, Json], None]] = {
             "topics": self._report_topics,
+            "hosts rights": self._report_rights,
             "caught up": self._report_caught_up,
             "hosts revoke": partial(self._revoke, changes.pop("hosts revoke")),
             "config confirmed": self._replication.report,
@@ -145,6 +148,14 @@ class CommandHandlers:
     def _report_topics(self, client: Client, request: Json) -> None:
         check_loaded(self._engine)
         client.answer({"ok": True, "topics": topic_status(self._registry.topic_registry, self._engine.core)})
+
+    def _report_rights(self, client: Client, request: Json) -> None:
+        """Answer which host groups have a name, and whether any list of permissions does. It need not be enrolled."""
+        name, registry = str(request["name"]), self._registry
+        groups = sorted(registry.topic_registry.host_groups.groups_of(name))
+        in_setting = any(name in names for names in registry.host_lists.values())
+        is_listed = in_setting or bool(registry.topic_registry.lists_about(name))
+        client.answer({"ok": True, "groups": groups, "is_listed": is_listed})
 
     def _report_caught_up(self, client: Client, request: Json) -> None:
         """Answer once a lookup in the store finds every change that has two copies."""

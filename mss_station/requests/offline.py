@@ -16,6 +16,7 @@ from roamcast.middleware.model.config_records import PutAlive, Version
 from roamcast.middleware.model.effects import Persist
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config import schema, withdrawals
+from roamcast.mss_station.config.logins import PassIssuer
 from roamcast.mss_station.config.own_record import check_membership
 from roamcast.mss_station.config.replicator import assumes_absence, make_node
 from roamcast.mss_station.config.signing import Signer
@@ -65,7 +66,9 @@ class StoppedStation:
         opened.registry.catch_up = CatchUpState(has_peers=has_peers, is_behind=has_peers)  # so no subscription ends
         self._core: StationCore | None = None
         updates = Updates(opened.registry, lambda: self._node.entries, self._put, lambda: past_topics(path))
-        self._commands = change_commands(config.info.slot, opened.registry, updates, self._started_core, self._has_left)
+        slot = config.info.slot
+        passes = PassIssuer(slot, opened.registry, signer, self._clock.wall)
+        self._commands = change_commands(slot, opened.registry, updates, passes, self._started_core, self._has_left)
 
     def perform(self, request: Json) -> Json:
         """Carry out a request of `change_commands`, and return its answer."""

@@ -110,17 +110,6 @@ def load_keys(connection: Connection, prefix: str, after: str, limit: int) -> li
     return [row[0] for row in LAN_ENTRY.select(connection, clause, (prefix + after, _end_of(prefix)), limit)]
 
 
-def load_mentions(connection: Connection, prefixes: Iterable[str], text: str) -> dict[str, Entry]:
-    """Return the entries below `prefixes` whose key ends with /`text`, or whose value has it. Raises as `load_lan`."""
-    condition = "WHERE key > ? AND key < ? AND (substr(key, ?) = ? OR instr(value, ?))"
-    wanted = (-len(text) - 1, f"/{text}", text.encode())
-    return {
-        columns[0]: _entry(columns)
-        for prefix in prefixes
-        for columns in LAN_ENTRY.select(connection, condition, (prefix, _end_of(prefix), *wanted))
-    }
-
-
 def _end_of(prefix: str) -> str:
     """Return the first text that follows all keys below `prefix`, which ends with a slash."""
     return prefix[:-1] + chr(ord("/") + 1)

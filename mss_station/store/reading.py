@@ -16,7 +16,6 @@ from roamcast.mss_station.store.lan import (
     load_history,
     load_incomplete,
     load_keys,
-    load_mentions,
     load_past,
 )
 from roamcast.mss_station.store.lan_loading import load_lan
@@ -53,11 +52,6 @@ def read_entries(directory: Path, keys: Iterable[str]) -> dict[str, Entry]:
 def read_keys_after(directory: Path, prefix: str, after: str, limit: int) -> list[str]:
     """Read one page of the keys below `prefix`, which ends with a slash. Raises as `read_lan`."""
     return _read_only(directory, lambda connection: load_keys(connection, prefix, after, limit))
-
-
-def read_mentions(directory: Path, prefixes: Iterable[str], text: str) -> dict[str, Entry]:
-    """Read the entries below `prefixes` whose key ends with /`text`, or whose value has it. Raises as `read_lan`."""
-    return _read_only(directory, lambda connection: load_mentions(connection, prefixes, text))
 
 
 def read_tail(directory: Path) -> list[PutTail]:

@@ -13,19 +13,15 @@ from fastapi import Depends, Request
 
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.api import Admin
-from roamcast.mss_station.admin.client import await_catch_up
+from roamcast.mss_station.admin.client import await_catch_up, read_rights
 from roamcast.mss_station.backend.api.problems import Refusal
-from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP, RIGHTS
-from roamcast.mss_station.config.registry import ConfigRegistry
-from roamcast.mss_station.config.settings import SETTINGS, host_lists
-from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, GROUPS, TOPICS, read_names
+from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, some_names
 from roamcast.mss_station.errors import NotFound
 from roamcast.mss_station.monitoring.health import Health, Reason, ask_health
 from roamcast.mss_station.setup.directory_state import ABSENT, HEALTH_TIMEOUT_S
 from roamcast.mss_station.setup.tokens import ApiToken, Right, Scope
-from roamcast.mss_station.store import read_mentions
-from roamcast.mss_station.system.files import STATION_FILE, read_station
+from roamcast.mss_station.system.files import STATION_FILE
 
 POLL_S: Final = 0.1
 
@@ -105,31 +101,52 @@ def check_groups(token: ApiToken, groups: Iterable[str]) -> None:
         raise Refusal("forbidden", f"groups must name one or more of this token's groups: {_listed(token)}")
 
 
-def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
-    """Refuse an `enrol` token unless the name has no rights, or is in some of the token's groups and in no other.
+def check_may_enrol(token: ApiToken, admin: Admin, name: str) -> None:
+    """Refuse an `enrol` token a name that it may not manage, unless that is an existing host with its prefix.
 
-    A name can have rights before it is enrolled: as a member of a group, or in a topic's or a setting's list.
-    An erased host has lost its groups. A token that may end hosts still reaches it, so that it can repeat its request.
+    Such a request can only renew the host's present key, so it gains nothing from the host's other groups.
     """
     if token.scope is Scope.ADMIN:
         return
-    _check_prefix(token, name)  # unlike the rest, this holds however old the station's configuration is
-    exists = _exists(admin, name)  # first, because a concurrent enrolment commits the host with its groups
+    check_prefix(token, name)
+    exists = _exists(admin, name)
+    if not (exists and token.prefix):
+        _check_within_groups(token, admin, name, exists=exists)
+    if not exists:  # the search for it has waited for the station to catch up, which may have brought the settings
+        _check_rights_decided(admin)
+
+
+def check_may_manage(token: ApiToken, admin: Admin, name: str) -> None:
+    """Refuse an `enrol` token unless the name has no rights, or is in some of the token's groups and in no other."""
+    if token.scope is not Scope.ADMIN:
+        check_prefix(token, name)
+        _check_within_groups(token, admin, name, exists=_exists(admin, name))
+
+
+def _check_within_groups(token: ApiToken, admin: Admin, name: str, *, exists: bool) -> None:
+    """Apply the rule of `check_may_manage`. Find `exists` first, because an enrolment commits a host with its groups.
+
+    A name can have rights before it is enrolled: as a member of a group, or in a topic's or a setting's list.
+    An erased host has lost its groups, and a token that may end hosts still sees it.
+    """
     if exists:  # its groups may still be arriving; the search for a missing host has waited already
         await_catch_up(admin.path)
-    entries = read_mentions(admin.path, (GROUPS, TOPICS, schema.SETTINGS), name)
-    registry = ConfigRegistry(read_station(admin.path).info, entries)
-    if groups := registry.topic_registry.host_groups.groups_of(name):
-        is_within = groups <= token.groups
+    rights = read_rights(admin.path, name)
+    groups = set(rights["groups"])
+    if groups and groups <= token.groups:
+        return
+    if groups & token.groups:
+        cause = (
+            f"is also in the host groups {some_names(sorted(groups - token.groups))}, which this token does not list"
+        )
+    elif groups or exists:
+        cause = "is in none of this token's groups"
+    elif rights["is_listed"]:
+        cause = "has permissions from a topic or a setting, and is in none of this token's groups"
     else:
-        values = {setting: value for setting in SETTINGS if (value := registry.value(setting)) is not None}
-        lists = [*host_lists(values).values()]
-        for key, entry in entries.items():
-            if entry.value is not None and key.startswith(TOPICS) and key.count("/") == 2:
-                lists.append(read_names(key, entry.value))
-        is_within = not exists and not any(name in names for names in lists)
-    if not is_within and not (token.may and exists and admin.hosts.get(name).erased):
-        raise Refusal("forbidden", f"the host name {name} is outside this token's groups: {_listed(token)}")
+        return
+    if not (token.may and exists and admin.hosts.get(name).erased):
+        raise Refusal("forbidden", f"the host name {name} {cause}; the token has groups={_listed(token)}")
 
 
 def check_may_read(token: ApiToken, admin: Admin, name: str) -> None:
@@ -137,22 +154,18 @@ def check_may_read(token: ApiToken, admin: Admin, name: str) -> None:
     if token.groups:
         check_may_manage(token, admin, name)
     else:
-        _check_prefix(token, name)
+        check_prefix(token, name)
 
 
-def _check_prefix(token: ApiToken, name: str) -> None:
+def check_prefix(token: ApiToken, name: str) -> None:
+    """Refuse a name without the token's prefix. Unlike the groups, this holds however old the configuration is."""
     if not name.startswith(token.prefix):
         raise Refusal("forbidden", f"this token's host names must start with {token.prefix}")
 
 
-def check_rights_decided(token: ApiToken, admin: Admin, name: str) -> None:
-    """Refuse an `enrol` token a new name while every host has a right that no operator has given to all."""
-
-    def undecided() -> list[str]:
-        return [setting.name for setting in admin.settings.list() if setting.name in RIGHTS and not setting.is_set]
-
-    # The search for a missing host waits for the station to catch up, which may bring the settings.
-    if token.scope is not Scope.ADMIN and undecided() and not _exists(admin, name) and (settings := undecided()):
+def _check_rights_decided(admin: Admin) -> None:
+    """Refuse a new name while every host has a right that no operator has given to all."""
+    if settings := [setting.name for setting in admin.settings.list() if setting.name in RIGHTS and not setting.is_set]:
         raise Refusal(
             "forbidden",
             f"an enrol token gets no new host name while these settings are unset, and so give every host a right: "

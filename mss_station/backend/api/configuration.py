@@ -155,6 +155,7 @@ class NewValue(Body):
     """The value of a setting."""
 
     value: bool | int | str | Who = Field(description='Text as on the command line, such as "14d", or a JSON value.')
+    confirm: bool = Field(False, description="Change login-exempt even if that shuts out enrolled hosts.")
 
 
 @settings.get("")
@@ -172,7 +173,7 @@ def get_setting(name: SettingInPath, admin: Station) -> Setting:
 @settings.put("/{name}")
 def set_setting(name: SettingInPath, new: NewValue, request: Request, admin: Station) -> Changed:
     """Change a setting."""
-    change = admin.settings.set(name, new.value)
+    change = admin.settings.set(name, new.value, confirm=new.confirm)
     request.state.subject = change.writes[0].entry.text
     return changed(change)
 

@@ -7,16 +7,18 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query, Request
 from pydantic import BaseModel, Field
 
+from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.host_status import HostStatus
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
 from roamcast.mss_station.backend.api.access import (
     Caller,
     Station,
     check_groups,
+    check_may_enrol,
     check_may_manage,
     check_may_read,
     check_own_key,
-    check_rights_decided,
+    check_prefix,
     needs,
 )
 from roamcast.mss_station.backend.api.models import (
@@ -34,7 +36,7 @@ from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
 from roamcast.mss_station.requests.answers import PAGE_DEFAULT, PAGE_MAX
-from roamcast.mss_station.setup.tokens import Right
+from roamcast.mss_station.setup.tokens import ApiToken, Right
 
 enrolment = APIRouter(tags=["hosts"])
 reading = APIRouter(tags=["hosts"])
@@ -50,6 +52,13 @@ class NewKey(Body):
         max_length=40,
         description="The CURVE public key that the device has made, in Z85. Without it the station generates a key "
         "pair, which needs the scope admin.",
+    )
+    valid_until: str | None = Field(
+        None,
+        max_length=64,
+        json_schema_extra={"format": "date-time"},
+        description="The end of the host's login, in RFC 3339. A host needs it exactly if the setting login-exempt "
+        "does not cover it.",
     )
 
 
@@ -80,14 +89,15 @@ def _enrolled(result: Enrolment) -> Enrolled:
 
 @enrolment.post("/hosts", status_code=201)
 def enrol_host(new: NewHost, request: Request, token: Caller, admin: Station) -> Enrolled:
-    """Enrol a host. The same name and key succeed again, at any station; another key for that name gets 409."""
+    """Enrol a host. The same name and key succeed again at any station, and renew its login; another key gets 409."""
     request.state.subject = f"{new.name} in {','.join(new.groups) or 'no group'}"
     check_own_key(token, new.public_key)
     check_groups(token, new.groups)
-    check_may_manage(token, admin, new.name)
-    check_rights_decided(token, admin, new.name)
+    check_may_enrol(token, admin, new.name)
     try:
-        return _enrolled(admin.hosts.enrol(new.name, public_key=new.public_key, groups=new.groups))
+        return _enrolled(
+            admin.hosts.enrol(new.name, public_key=new.public_key, groups=new.groups, valid_until=new.valid_until)
+        )
     except HostRevoked:
         raise
     except NameTaken:
@@ -106,7 +116,7 @@ def get_host(name: NameInPath, token: Caller, admin: Station) -> Host:
 
 @enrolment.get("/hosts/{name}/credential")
 def get_credential(name: NameInPath, token: Caller, admin: Station) -> Credential:
-    """Return a host's credential with the current stations and relays, and without a secret key."""
+    """Return a host's credential with the current stations and relays, and without a secret key or a pass."""
     get_host(name, token, admin)
     return Credential(credential=admin.hosts.credential(name))
 
@@ -116,20 +126,27 @@ def rekey_host(name: NameInPath, new: NewKey, token: Caller, admin: Station) -> 
     """Give a host a new key, and disconnect its old device. It keeps its rights and its waiting messages."""
     check_own_key(token, new.public_key)
     get_host(name, token, admin)
-    return _enrolled(admin.hosts.rekey(name, public_key=new.public_key))
+    return _enrolled(admin.hosts.rekey(name, public_key=new.public_key, valid_until=new.valid_until))
+
+
+def _check_own_host(token: ApiToken, admin: Admin, name: str) -> None:
+    """Refuse unless the host exists and has the token's prefix. A token that may end hosts always has one."""
+    check_prefix(token, name)
+    with absence_checked(admin.path):
+        admin.hosts.get(name)
 
 
 @enrolment.post("/hosts/{name}/revoke", dependencies=[Depends(needs(Right.REVOKE))])
 def revoke_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
     """Revoke a host permanently, and discard its waiting messages. An enrol token needs may=revoke."""
-    get_host(name, token, admin)
+    _check_own_host(token, admin, name)
     return changed(admin.hosts.revoke(name))
 
 
 @enrolment.post("/hosts/{name}/erase", dependencies=[Depends(needs(Right.ERASE))])
 def erase_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
     """Revoke a host, and delete its memberships, presence and messages. An enrol token needs may=erase."""
-    get_host(name, token, admin)
+    _check_own_host(token, admin, name)
     return changed(admin.hosts.erase(name))
 
 

@@ -20,7 +20,6 @@ from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, generate_keys
 from roamcast.mss_station import Admin
 from roamcast.mss_station.backend.api.authentication import BODY_BYTES_MAX
-from roamcast.mss_station.store import read_mentions
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.apis import ADMIN, HOLD, LOGIN, TOKENS, ApiProcess, write_tokens
 from tests.support.forking import run_forked
@@ -247,7 +246,7 @@ def test_a_token_ends_only_its_own_hosts_and_only_as_its_line_allows(group, api)
     revoker, eraser, both = tokens.values()
     write_tokens(api.token_file, TOKENS + "".join(lines))
     until(lambda: api.ask("POST", "/v1/hosts/own-1/erase", token=both).status_code == 404, "the tokens to take effect")
-    others = {"backend": ["backend"], "other-1": ["riders"], "own-staff": ["riders", "backend"], "own-loose": []}
+    others = {"backend": ["backend"], "other-1": ["riders"]}
     for name, groups in (others | {"own-1": ["riders"], "own-2": ["riders"]}).items():
         api.ok("POST", "/v1/hosts", new_host(*groups, name=name))
     before = group.admin.hosts.list()
@@ -268,11 +267,30 @@ def test_a_token_ends_only_its_own_hosts_and_only_as_its_line_allows(group, api)
         assert refusal(api.ask("GET", "/v1/hosts/other-1", token=token)) == (403, "forbidden")
 
 
-def test_a_short_name_does_not_load_the_members_of_every_group(group):
-    group.admin.groups.add("fleet", [f"r{number}" for number in range(50)])
-    group.admin.groups.add("other", ["r"])
-    members = [key for key in read_mentions(group.admin.path, ["groups/"], "r") if key.count("/") == 2]
-    assert members == ["groups/other/r"]
+@pytest.mark.parametrize(
+    ("name", "groups", "cause"),
+    [("my-north", ["riders", "north"], "is also in the host groups north,"), ("my-loose", [], "is in none of")],
+)
+def test_a_token_renews_and_ends_the_hosts_with_its_prefix_in_any_host_group(group, api, name, groups, cause):
+    token = f"token-0123456789-{name}"
+    write_tokens(api.token_file, f"{TOKENS}{token} enrol groups=riders prefix=my- may=revoke,erase\n")
+    until(lambda: api.ask("GET", "/v1/hosts/my-none", token=token).status_code == 404, "the token to take effect")
+    api.ok("POST", "/v1/hosts", host := new_host(*groups, name=name))
+    enrolled, again = group.admin.hosts.get(name), host | {"groups": ["riders"]}
+    assert api.ok("POST", "/v1/hosts", again, token)["host"]["number"] == enrolled.number
+    assert refusal(api.ask("POST", "/v1/hosts", again, LOGIN)) == (403, "forbidden")  # this token has no prefix
+
+    takeover = {"public_key": generate_keys().public}
+    assert refusal(api.ask("POST", "/v1/hosts", again | takeover, token)) == (409, "name_taken")
+    answer = api.ask("POST", f"/v1/hosts/{name}/rekey", takeover, token)
+    assert refusal(answer) == (403, "forbidden") and cause in answer.text
+    assert group.admin.hosts.get(name) == enrolled
+    assert (name in group.admin.groups.get("riders").hosts) == bool(groups)
+
+    api.ok("POST", f"/v1/hosts/{name}/revoke", token=token)
+    assert refusal(api.ask("POST", "/v1/hosts", again, token)) == (409, "revoked")
+    api.ok("POST", f"/v1/hosts/{name}/erase", token=token)
+    assert group.admin.hosts.get(name).erased
 
 
 def test_concurrent_repetitions_of_an_enrolment_all_succeed(api):

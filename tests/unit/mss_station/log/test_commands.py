@@ -126,7 +126,7 @@ def test_a_repair_keeps_a_genuine_copy(run: Run, home: Path, tmp_path: Path, ori
         shutil.copy(segment_path(home, 1), segment_path(home, 2))
     else:
         key = read_signing_key(home) if original == "forked" else Ed25519PrivateKey.generate()
-        segment_path(home, 2).write_bytes(encode([], read_header(genuine), 1, Signer(key, "g").sign_segment))
+        segment_path(home, 2).write_bytes(encode([], read_header(genuine), 1, Signer(key, "g").sign_bytes))
     code, _, err = run("upload", tmp_path / "to", "--repair")
     assert code == 3 and said in err
     assert copy.read_bytes() == genuine and not list(copy.parent.glob(".*"))
