@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.drain import AsyncDrain, Drain
-from roamcast.mh_agent.errors import AgentClosed, NotOpen, StateWriteError
+from roamcast.mh_agent.errors import AgentClosed, NotOpen, SignInRequired, StateWriteError
 from roamcast.mh_agent.events import (
     Discontinuity,
     Event,
@@ -66,6 +66,7 @@ __all__ = [
     "Presence",
     "Receipt",
     "ReceiptState",
+    "SignInRequired",
     "StateError",
     "StateLost",
     "StateStore",

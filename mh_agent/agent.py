@@ -29,8 +29,10 @@ from roamcast.mh_agent.network.route_options import Via, route_options_of
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
+    Renew,
     State,
     Sync,
+    blocking_renew,
     broadcast_kind,
     check_acknowledge,
     check_limit,
@@ -49,7 +51,7 @@ from roamcast.middleware.mobile_host.errors import AgentEnded
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential
+from roamcast.transport.identity.credential import CredentialSource, SecretKey, load_credential, load_pass
 from roamcast.transport.real_threads import check_real_threads
 from roamcast.transport.wire.properties import MessageKey
 
@@ -75,9 +77,10 @@ class Agent:
             `.state`. None keeps no state: the host is ephemeral, and expires a minute after its connection ends.
         acknowledge: Whether a `reader` block acknowledges its events (`"auto"`), or leaves that to `event.ack()`
             (`"manual"`). Outside a block, only `ack` acknowledges.
-        on_status: Called with `status` when its `state`, `station`, `waiting`, `problem`, `key_refused`, `epoch` or
-            `incarnation` changes. The calls run in order in a thread of their own, and may block and use any method of
-            the agent. Their exceptions are logged. The first call can come before `Agent(...)` has returned.
+        on_status: Called with `status` when its `state`, `station`, `waiting`, `problem`, `key_refused`, `lapsed`,
+            `sign_in_required`, `epoch` or `incarnation` changes. The calls run in order in a thread of their own, and
+            may block and use any method of the agent. Their exceptions are logged. The first call can come before
+            `Agent(...)` has returned.
         settings: Limits and timers.
         journal: A folder in which to record sent and received messages for the audit.
         ping_idle: Seconds between pings on an idle connection, from 1 to 86,400. Overrides `settings`.
@@ -95,6 +98,10 @@ class Agent:
             hold a login, as in `http://user:password@proxy:3128`. In the environment, an address without a scheme means
             `http://`, and a SOCKS proxy is used only if the package `python-socks` is installed.
         ssl: The TLS context for `wss` relays and an `https://` proxy, for example with a private authority.
+        renew: For a login that expires: a function without arguments that returns a new credential, as the method
+            `renew` takes it. The agent calls it in a thread of its own at half of the login's lifetime and when the
+            host has lapsed, but never while suspended. A failed call is repeated after a growing pause. Raise
+            `SignInRequired` if the user must sign in again. The first call can come before `Agent(...)` has returned.
 
     Attributes:
         name (str): The host's name.
@@ -126,9 +133,11 @@ class Agent:
         relays: Sequence[str] | None = None,
         proxy: str | bool = True,
         ssl: SSLContext | None = None,
+        renew: Renew | None = None,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
+        fetch = blocking_renew(renew)
         check_real_threads("the agent")
         settings = settings_with(settings, ping_idle)
         credential, path = load_credential(file, secret_key)
@@ -146,6 +155,7 @@ class Agent:
             auto=auto,
             deferred=deferred,
             route_options=route_options,
+            renew=fetch,
         )
         self._driver = self._runtime.driver
         self._runtime.start(on_status, suspended)
@@ -685,6 +695,21 @@ class Agent:
         """
         self._driver.network_changed()
 
+    def renew(self, credential: CredentialSource) -> None:
+        """Extend a login that expires. An open session continues, and a lapsed host attaches again at once.
+
+        The agent takes only the credential's pass, and does not save it. A credential without a pass changes nothing.
+
+        Args:
+            credential: A newer credential of this host, with or without the secret key: its path, or its content.
+
+        Raises:
+            KeyFileError: The credential is invalid, or is for another group, host or key. Nothing has changed.
+            TypeError: `credential` has the wrong type.
+            AgentClosed: The agent is closed.
+        """
+        self._driver.renew(load_pass(credential, self._driver.credential))
+
     def expect_messages(self, seconds: float) -> None:
         """Test the link every few seconds for this long, so that a silent station is noticed while you await a reply.
 
@@ -748,6 +773,8 @@ class Agent:
         | `via` | `direct` or `relay` while a connection is established, or None. |
         | `problem` | The reason why the last attempt failed or the session or delivery is stalled, or None. |
         | `key_refused` | True from a station's refusal of the key until the next session. If it lasts, enrol again. |
+        | `lapsed` | True from a station's refusal of the login until the next session or pass. See `renew`. |
+        | `sign_in_required` | True from a `SignInRequired` in the `renew` callback until the next renewal. |
         | `waiting` | `reason`, `station` and `since` (Unix microseconds) while a station asks to wait, or None. |
         | `outbox` | Messages that no station has stored yet. |
         | `in_hand` | Events that have arrived and have not been read. |

@@ -40,11 +40,13 @@ from roamcast.mh_agent.network.route_options import Via
 from roamcast.mh_agent.options import (
     BESIDE,
     Acknowledge,
+    Renew,
     State,
     Sync,
     broadcast_kind,
     check_acknowledge,
     check_limit,
+    check_renew,
     check_sync,
     event_list,
     settings_with,
@@ -73,8 +75,8 @@ class AsyncAgent:
     acknowledge each with `ack`. Calls take effect in the order in which they start. Disk writes run outside the event
     loop.
 
-    A plain `on_status` function runs in a thread of the agent; a coroutine function runs in the event loop. Errors of
-    the credential or the state are raised on opening.
+    A plain `on_status` or `renew` function runs in a thread of the agent; a coroutine function runs in the event loop.
+    Closing cancels a `renew` coroutine. Errors of the credential or the state are raised on opening.
     """
 
     def __init__(
@@ -94,9 +96,11 @@ class AsyncAgent:
         relays: Sequence[str] | None = None,
         proxy: str | bool = True,
         ssl: SSLContext | None = None,
+        renew: Renew | None = None,
     ) -> None:
         check_acknowledge(acknowledge)
         check_sync(sync)
+        check_renew(renew)
         settings = settings_with(settings, ping_idle)
         callback = None if on_status is None else functools.partial(self._call_back, on_status)
         self._make: Callable[[], Agent] = lambda: Agent(
@@ -113,6 +117,7 @@ class AsyncAgent:
             relays=relays,
             proxy=proxy,
             ssl=ssl,
+            renew=None if renew is None else functools.partial(self._fetch, renew),
         )
         self._agent: Agent | None = None
         self._opening = False
@@ -126,6 +131,8 @@ class AsyncAgent:
         self._commits = 0
         """Jobs of durable sends that the worker has not finished."""
         self._callbacks: set[asyncio.Future[object]] = set()
+        self._renewing: asyncio.Future[CredentialSource] | None = None
+        """The latest call of a `renew` coroutine."""
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -427,6 +434,10 @@ class AsyncAgent:
         """Reconnect now, like `Agent.network_changed`."""
         await self._call(self.agent.network_changed)
 
+    async def renew(self, credential: CredentialSource) -> None:
+        """Extend a login that expires, like `Agent.renew`."""
+        await self._call(self.agent.renew, credential)
+
     async def expect_messages(self, seconds: float) -> None:
         """Test the link every few seconds for this long, like `Agent.expect_messages`."""
         await self._call(self.agent.expect_messages, seconds)
@@ -563,7 +574,9 @@ class AsyncAgent:
             finally:
                 worker.shutdown()
 
-        await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, finish))
+        finishing = asyncio.get_running_loop().run_in_executor(None, finish)
+        finishing.add_done_callback(lambda _: self._cancel_renewal())
+        await asyncio.shield(finishing)
 
     async def _until[T](self, check: Callable[[], Awaitable[T]], timeout: float | None) -> T:
         """Repeat `check` after every change, until its result is true, the time is up or the agent has stopped."""
@@ -611,6 +624,16 @@ class AsyncAgent:
         self._callbacks.add(task)  # the loop keeps only weak references
         task.add_done_callback(self._callbacks.discard)
 
+    async def _await_credential(self, call: Awaitable[CredentialSource]) -> CredentialSource:
+        self._renewing = renewing = asyncio.ensure_future(call)
+        if self._runtime.driver.stopped:
+            self._cancel_renewal()
+        return await renewing
+
+    def _cancel_renewal(self) -> None:
+        if self._renewing is not None:
+            self._renewing.cancel()
+
     # ---- in other threads ----
 
     def _open(self) -> Agent:
@@ -630,6 +653,14 @@ class AsyncAgent:
         self._snapshot = self._runtime.driver.status()
         with contextlib.suppress(RuntimeError):  # the loop was closed with the agent still open
             self._loop.call_soon_threadsafe(self._announce)
+
+    def _fetch(self, renew: Renew) -> CredentialSource:
+        self._opened.result()  # as for `on_status`
+        result = renew()
+        if not inspect.isawaitable(result):
+            return result
+        # The empty context keeps the coroutine outside any `reader` block.
+        return Context().run(asyncio.run_coroutine_threadsafe, self._await_credential(result), self._loop).result()
 
     def _call_back(self, on_status: Callable[[Status], object], status: Status) -> None:
         self._opened.result()  # the callback may use the name that `async with` binds

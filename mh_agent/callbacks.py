@@ -16,7 +16,17 @@ from typing import Final
 from roamcast.mh_agent.receipt import Receipt, ReceiptCallback
 from roamcast.mh_agent.status import Status
 
-REPORTED_KEYS: Final = ("state", "station", "waiting", "problem", "key_refused", "epoch", "incarnation")
+REPORTED_KEYS: Final = (
+    "state",
+    "station",
+    "waiting",
+    "problem",
+    "key_refused",
+    "lapsed",
+    "sign_in_required",
+    "epoch",
+    "incarnation",
+)
 BACKLOG_MAX: Final = 1_000
 """Changes that wait for a slow `on_status`; beyond this the oldest are skipped."""
 JOIN_S: Final = 5.0

@@ -16,9 +16,11 @@ from typing import Any
 
 from roamcast.mh_agent.agent import Agent
 from roamcast.mh_agent.delivery.content import digest_of
+from roamcast.mh_agent.driver import LAPSED
 from roamcast.mh_agent.events import Event, Live, Message, Presence, StateLost, Subscription
 from roamcast.mh_agent.key_files import complete_credential, ensure_keys
-from roamcast.mh_agent.status import Waiting
+from roamcast.mh_agent.renewal import SAME_PASS
+from roamcast.mh_agent.status import Status, Waiting
 from roamcast.middleware.errors import Error
 from roamcast.middleware.mobile_host.core import TAKEN
 from roamcast.middleware.mobile_host.errors import AgentEnded
@@ -42,6 +44,8 @@ EXIT_UNCONFIRMED = 4
 NEVER_SENT = "never to be sent"
 REPEATED = "repeated: this key was used before, so no new message was queued"
 TAKEN_REMEDY = "; use that state, enrol another host, or pass --take-over to end the device that has it"
+
+LAPSE_REMEDY = "enrol the host again with its public key and valid_until, and replace the credential file"
 
 EXIT_CODES_HELP = (
     "Exit codes: 0 success; 2 usage error; 3 the command could not run, or the message was refused or dropped, "
@@ -223,10 +227,27 @@ def _add_key(options: argparse.Namespace) -> int:
     return EXIT_OK
 
 
+class _LapseNotice:
+    """An `on_status` that reports each lapse once, when a whole round of attempts has failed."""
+
+    def __init__(self) -> None:
+        self._is_reported = False
+
+    def __call__(self, status: Status) -> None:
+        if status["state"] == "open":
+            self._is_reported = False
+        elif status["lapsed"] and status["state"] == "paused" and not self._is_reported:
+            self._is_reported = True
+            print(f"mh-agent: {_problem_text(status)}; the command waits for that", file=sys.stderr, flush=True)
+
+
 def _open(options: argparse.Namespace, **arguments: Any) -> Agent:
     """Open the agent. With a copy of a credential, a takeover would end the real agent, so it must be asked for."""
     settings = AgentSettings(may_take_over=options.take_over)
-    agent = Agent(Path(options.file), ping_idle=options.ping_idle, settings=settings, **arguments)
+    file = Path(options.file)
+    agent = Agent(
+        file, ping_idle=options.ping_idle, settings=settings, on_status=_LapseNotice(), renew=lambda: file, **arguments
+    )
     if options.take_over:
         with contextlib.suppress(AgentEnded):  # the command's first call reports it
             agent.rejoin()
@@ -287,6 +308,14 @@ def _format_event(event: Event) -> tuple[str, bool]:
     return f"mh-agent: {event.topic or 'all topics'}: {event.state}: {event.reason}".rstrip(": "), True
 
 
+def _problem_text(status: Status) -> str | None:
+    """Return the status's problem. The library's text about a login names a callback, which a user cannot change."""
+    problem = status["problem"]
+    if problem is not None and problem.startswith(LAPSED):
+        return printable(f"{problem.partition('); ')[0]}); {LAPSE_REMEDY}")
+    return None if problem == SAME_PASS else problem
+
+
 def _wait_text(waiting: Waiting | None) -> str | None:
     if waiting is None:
         return None
@@ -321,6 +350,6 @@ def _send(options: argparse.Namespace) -> int:
         outcome = NEVER_SENT
     if outcome in ("stored", "sent"):
         return EXIT_OK
-    cause = status["problem"] or receipt.reason or _wait_text(status["waiting"]) or addressee
+    cause = _problem_text(status) or receipt.reason or _wait_text(status["waiting"]) or addressee
     print(f"mh-agent: {outcome}: {cause}", file=sys.stderr)
     return EXIT_FAILED if outcome in ("refused", "expired", "dropped", NEVER_SENT) else EXIT_UNCONFIRMED

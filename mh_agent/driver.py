@@ -68,6 +68,8 @@ NO_ROOM: Final = (
     "the message was not sent: no space is left on the volume of the agent's state; free some, or wait with flush() "
     "until the queued messages have left"
 )
+LAPSED: Final = "the login has lapsed"
+RENEW: Final = "pass a new credential to renew(), or set the option renew"
 _QUIET: Final = frozenset({Uack, Fragment})
 """The frames that give readers nothing new."""
 _NEEDS_NO_SYNC: Final = frozenset({do.Receipt, do.Report, do.SendLive})
@@ -90,6 +92,31 @@ class AckWatch(Protocol):
         """Return a problem for the status."""
 
 
+class Renewer(Protocol):
+    """Fetches new passes from the application; see `renewal.py`."""
+
+    @property
+    def next_wakeup(self) -> int:
+        """The time at which `check` is due."""
+
+    @property
+    def is_sign_in_required(self) -> bool:
+        """Whether the application has asked for a sign-in."""
+
+    @property
+    def problem(self) -> str | None:
+        """A problem for the status."""
+
+    def check(self, now: int) -> None:
+        """Take part in a tick of the thread."""
+
+    def renewed(self, login: bytes) -> None:
+        """Learn of a new pass."""
+
+    def end_pause(self) -> None:
+        """Reset the back-off."""
+
+
 class Driver:
     """The core, the state, the lock and the thread of one agent. It does nothing until `start`."""
 
@@ -109,6 +136,9 @@ class Driver:
         from roamcast.mh_agent.network.pending import PendingEffects
 
         self.name = credential.name
+        self.credential = credential
+        self.renewer: Renewer | None = None
+        """Set before `start` if the agent has the option `renew`."""
         self.watchers: list[Callable[[], None]] = []  # documented in `Agent`
         self.on_rollback: Callable[[], None] | None = None  # documented in `TransactionalAgent`
         self._ephemeral = state is None
@@ -359,6 +389,27 @@ class Driver:
         with self.lock:
             self._link.dialer.network_changed()
             self.tick(AgentCore.network_changed)
+            self.retry_renewal()
+
+    def renew(self, login: bytes) -> None:
+        """Use a new pass. The current one, or an empty one, changes nothing."""
+        with self.lock:
+            self.require_open()
+            if login and login != self.core.login:
+                self.tick(lambda core: core.renew(login))
+                if self.renewer is not None:
+                    self.renewer.renewed(login)
+                self.reconsider()
+
+    def retry_renewal(self) -> None:
+        """Repeat a failed renewal now. The caller holds the lock."""
+        if self.renewer is not None:
+            self.renewer.end_pause()
+            self.reconsider()
+
+    def reconsider(self) -> None:
+        """Let the thread report the status and plan its wait again. The caller holds the lock."""
+        self._wake()
 
     def disconnect(self) -> None:
         """Detach, and wait until the thread has closed the sockets."""
@@ -417,10 +468,14 @@ class Driver:
     def status(self) -> Status:
         """Return the status. The caller holds the lock."""
         status = cast(Status, self.core.status() | {"name": self.name, "via": self._link.via})
+        status["key_refused"] = self._link.is_key_refused or self.core.is_revoked
+        status["sign_in_required"] = self.renewer is not None and self.renewer.is_sign_in_required
+        renewal_problem = None if self.renewer is None else self.renewer.problem
         if self.state.error is not None:
             status["problem"] = _write_problem(self.state.error)
-        status["problem"] = status["problem"] or self._missing_acks.problem(self.core)
-        status["key_refused"] = self._link.is_key_refused or self.core.is_revoked
+        elif status["lapsed"] and not (status["key_refused"] or self.has_ended):  # no pass would help those two
+            status["problem"] = f"{LAPSED} ({self.core.lapse}); {renewal_problem or RENEW}"
+        status["problem"] = status["problem"] or self._missing_acks.problem(self.core) or renewal_problem
         return status
 
     # ---- the state ----
@@ -583,6 +638,8 @@ class Driver:
             self._link.is_key_refused = False
         self.core.expire()
         self._missing_acks.check(self.core, now)
+        if self.renewer is not None:
+            self.renewer.check(now)
         if self.state.is_low_on_space and not self.core.session.outbox:
             self.core.save_lazy_facts()  # which frees the space of the confirmed messages
         self._perform(self.core.flush())
@@ -609,7 +666,8 @@ class Driver:
     def _next_wakeup(self) -> int:
         core, link = self.core.next_wakeup(), self._link.next_wakeup()
         repair_at = NEVER if self._repair_at == NEVER or self.is_offline else self._repair_at
-        return min(core or NEVER, link or NEVER, self._pending.held_until or NEVER, repair_at)
+        renew_at = NEVER if self.renewer is None else self.renewer.next_wakeup
+        return min(core or NEVER, link or NEVER, self._pending.held_until or NEVER, repair_at, renew_at)
 
     def _plan_sleep(self, now: int) -> None:
         """Set the end of the thread's next wait.

@@ -19,5 +19,12 @@ class NotOpen(AgentClosed, AttributeError):
     """An `AsyncAgent` was used before it was opened. An AttributeError too, so that `hasattr` works on properties."""
 
 
+class SignInRequired(Error):
+    """Raise this in the `renew` callback if the user must sign in again before the backend issues a credential.
+
+    The agent then reports `sign_in_required`, and calls the callback only every five to ten minutes. It erases nothing.
+    """
+
+
 class StateOpenError(StateWriteError, OSError):
     """The state could not be written at the start. An OSError too, like other failures to open a file."""

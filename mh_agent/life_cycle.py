@@ -57,6 +57,7 @@ class LifeCycle:
         with self._driver.lock:
             self._calls += 1
             self._driver.tick(AgentCore.resume)
+            self._driver.retry_renewal()
 
     def begin_leave(self) -> None:
         """Ask a station to end the membership."""
@@ -113,6 +114,7 @@ class LifeCycle:
             self._driver.tick(AgentCore.resume)
         if is_first:
             self._driver.tick(AgentCore.reconnect_if_dead)
+            self._driver.retry_renewal()
         self._drains.enter(drain)
 
     def _has_caught_up(self, drain: DrainProgress, core: AgentCore) -> bool:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 from binascii import b2a_base64
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, cast
 
 from roamcast.mh_agent.events import Event
 from roamcast.mh_agent.state.log import StateStore
@@ -15,6 +15,7 @@ from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.errors import KeyFileError
+from roamcast.transport.identity.credential import CredentialSource
 from roamcast.transport.limits import PING_S_MAX
 
 BESIDE: Final = "beside the credential"
@@ -22,6 +23,8 @@ BESIDE: Final = "beside the credential"
 Acknowledge = Literal["auto", "manual"]
 Sync = Literal["always", "deferred"]
 State = str | os.PathLike[str] | StateStore | None
+Renew = Callable[[], CredentialSource | Awaitable[CredentialSource]]
+"""The option `renew`. Only `AsyncAgent` awaits a result."""
 
 
 def check_acknowledge(acknowledge: object) -> None:
@@ -34,6 +37,23 @@ def check_sync(sync: object) -> None:
     """Raise ValueError for an unknown sync mode."""
     if sync not in ("always", "deferred"):
         raise ValueError('sync must be "always" or "deferred"')
+
+
+def check_renew(renew: object) -> None:
+    """Raise TypeError unless the option `renew` is a function or None."""
+    if renew is not None and not callable(renew):
+        raise TypeError(f"renew must be a function that returns a new credential, not {type(renew).__name__}")
+
+
+def blocking_renew(renew: Renew | None) -> Callable[[], CredentialSource] | None:
+    """Return the option `renew` of an `Agent`, which has no event loop. Raises TypeError."""
+    check_renew(renew)
+    if renew is not None:
+        from inspect import iscoroutinefunction
+
+        if iscoroutinefunction(renew):
+            raise TypeError("renew is a coroutine function; pass a plain function, or use AsyncAgent")
+    return cast(Callable[[], CredentialSource] | None, renew)
 
 
 def check_limit(limit: object) -> None:

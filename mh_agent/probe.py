@@ -114,6 +114,7 @@ class _Inquiry:
         self.answer: Recognition | None = None
         self.is_over = False
         self._name = credential.name
+        self._login = credential.login
         self._image = image
         self._station = station
         self._connection = connection
@@ -155,6 +156,7 @@ class _Inquiry:
             cursor=0,
             first_unacked=1,
             ping_s=0,
+            login=self._login,
         )
         dealer.send(encode_up(hello), zmq.NOBLOCK)
         self._asked += 1

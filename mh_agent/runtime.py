@@ -23,7 +23,7 @@ from roamcast.mh_agent.state.log import StateStore
 from roamcast.mh_agent.status import Status
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.model.settings import SECOND
-from roamcast.transport.identity.credential import Credential
+from roamcast.transport.identity.credential import Credential, CredentialSource
 
 HANDLER_GRACE_S: Final = 1.0
 """The time that `close` waits for other threads and tasks to finish their events."""
@@ -45,10 +45,15 @@ class Runtime:
         auto: bool,
         deferred: bool,
         route_options: RouteOptions,
+        renew: Callable[[], CredentialSource] | None = None,
     ) -> None:
         self._acks = Acknowledgements()
         self._missing = MissingAcks(credential.name, self._acks)
         self.driver = Driver(credential, state, settings, journal, deferred, route_options, self._missing)
+        if renew is not None:
+            from roamcast.mh_agent.renewal import Renewal
+
+            self.driver.renewer = Renewal(self.driver, renew)
         self.sender = Sender(self.driver)
         self.receiver = Receiver(self.driver, self._acks, self._missing, auto)
         self.blocks = self.receiver.blocks

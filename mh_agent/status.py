@@ -41,6 +41,7 @@ class Status(TypedDict):
     problem: str | None
     key_refused: bool
     lapsed: bool
+    sign_in_required: bool
     waiting: Waiting | None
     outbox: int
     in_hand: int

@@ -74,8 +74,8 @@ class Attachment:
         """The reason why the host is not attached; None once it is."""
         self.login = b""
         """The pass for HELLO."""
-        self.is_lapsed = False
-        """Whether a station has refused that pass since the last session."""
+        self.lapse: str | None = None
+        """A station's reason for refusing that pass, if one has done so since the last session."""
         self._version_problem: str | None = None
         """Set if this round has met a station that is too old. That says more than the failures of the others."""
         self._declined: list[int] = []
@@ -207,7 +207,7 @@ class Attachment:
         liveness = self._session.liveness
         liveness.patience.welcomed(self._current.started, self.now, liveness.delay.shortest_round_trip)
         self.phase = Phase.OPEN
-        self.is_lapsed = False
+        self.lapse = None
         self.last = self.station
         self.roaming.attached(self.station)
         self.problem = self._version_problem = None

@@ -224,7 +224,7 @@ class AgentCore:
     def renew(self, login: bytes) -> None:
         """Use a new pass. An open session continues with it, and a host without one attaches at once."""
         self._attachment.login = login
-        self._attachment.is_lapsed = False
+        self._attachment.lapse = None
         if self._attachment.phase is Phase.OPEN:
             self._session.ping(login=login)
         else:
@@ -410,6 +410,21 @@ class AgentCore:
         """Whether a station has ended this agent because its host is revoked."""
         return self._end is not None and self._end.code == "revoked"
 
+    @property
+    def login(self) -> bytes:
+        """The newest pass; empty if there is none."""
+        return self._attachment.login
+
+    @property
+    def is_lapsed(self) -> bool:
+        """Whether a station has refused that pass since the last session."""
+        return self._attachment.lapse is not None
+
+    @property
+    def lapse(self) -> str | None:
+        """That station's reason."""
+        return self._attachment.lapse
+
     def status(self) -> dict[str, Any]:
         """Return the status as plain values, with stations named by id. `Agent.status` documents the keys."""
         session = self._session
@@ -423,7 +438,7 @@ class AgentCore:
             "stations": [known for known, *_ in attachment.roaming.stations],
             "waiting": {"reason": wait.reason, "station": name(wait.station), "since": wait.since} if wait else None,
             "problem": attachment.problem or (self._bad_frame if self._at_bad_frame else session.problem),
-            "lapsed": attachment.is_lapsed,
+            "lapsed": self.is_lapsed,
             "outbox": len(session.outbox),
             "in_hand": session.inbox.buffered + self.parking.undelivered,
             "parked": len(self.parking),
@@ -625,7 +640,7 @@ class AgentCore:
             self._exclude(code, text)
         elif code == "lapsed" and self._attachment.phase is Phase.ATTACHING:
             # Another station may accept the pass: this one may not know its signer yet, or its clock may be fast.
-            self._attachment.is_lapsed = True
+            self._attachment.lapse = text
             self._attachment.failed(f"refused: {code}: {text}")
         elif code in FINAL_CODES:
             self._finish(code, text)

@@ -66,6 +66,10 @@ def read_keys(table: Table) -> CurveKeys:
 
 def read_credential(path: Path, secret: SecretKey | None = None) -> Credential:
     """Read a credential file, which must be accessible to its owner only if it has a secret. Raises KeyFileError."""
+    return _credential_of(_read_file(path), secret)
+
+
+def _read_file(path: Path) -> Table:
     if not os.path.lexists(path) and not _is_safe_to_show(path):
         raise KeyFileError(
             "there is no such credential file (the name is not shown, because it may contain a secret); "
@@ -74,7 +78,7 @@ def read_credential(path: Path, secret: SecretKey | None = None) -> Credential:
     table = read_table(path)
     if "secret" in table.values:
         table = read_table(path, private=True)
-    return _credential_of(table, secret)
+    return table
 
 
 def load_credential(source: CredentialSource, secret: SecretKey | None = None) -> tuple[Credential, Path | None]:
@@ -83,13 +87,32 @@ def load_credential(source: CredentialSource, secret: SecretKey | None = None) -
     Bytes, and text of several lines that names no file, are content. `secret` completes a credential that has no secret
     key. Raises KeyFileError, TypeError.
     """
+    table, path = _load_table(source)
+    return _credential_of(table, secret), path
+
+
+def load_pass(source: CredentialSource, current: Credential) -> bytes:
+    """Return the pass in a newer credential of the host that has `current`; empty if there is none.
+
+    The newer one needs no secret key. Raises KeyFileError, TypeError.
+    """
+    table, _ = _load_table(source)
+    for what, found, own in (("group", table.name("group"), current.group), ("host", table.name("name"), current.name)):
+        if found != own:
+            raise KeyFileError(f"the new credential is for the {what} {found}, not {own}; open another agent with it")
+    if table.key("public") != current.keys.public:
+        raise KeyFileError("the new credential was issued for another key; enrol with this agent's public key")
+    return read_pass(table)
+
+
+def _load_table(source: CredentialSource) -> tuple[Table, Path | None]:
     if isinstance(source, str) and "\n" in source.strip() and not os.path.lexists(source):
         source = source.encode(errors="replace")
     if isinstance(source, (bytes, bytearray, memoryview)):
-        return _credential_of(parse_table(bytes(source), "the credential"), secret), None
+        return parse_table(bytes(source), "the credential"), None
     if not isinstance(source, (str, os.PathLike)):
         raise TypeError(f"the credential must be a path, or its content as str or bytes, not {type(source).__name__}")
-    return read_credential(Path(source), secret), Path(source)
+    return _read_file(Path(source)), Path(source)
 
 
 def generate_keys() -> CurveKeys:
