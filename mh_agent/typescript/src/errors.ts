@@ -12,6 +12,7 @@ export type ErrorCode =
   | "ended"
   | "signed-out"
   | "enrolment"
+  | "sign-in"
   | "platform";
 
 /** An error of the agent. An argument of the wrong type or range causes a TypeError or a RangeError instead. */
@@ -38,6 +39,19 @@ export class AgentEnded extends RoamcastError {
     text: string,
   ) {
     super("ended", reason === "replaced" ? `${text}; call rejoin() to continue in its place` : text);
+  }
+}
+
+/**
+ * The backend or the identity provider refuses to renew the login, so the user must sign in again.
+ *
+ * Throw it from the callback `renew` or `enrol`. A `Response` with the status 401 or 403 has the same effect.
+ */
+export class SignInRequired extends RoamcastError {
+  override name = "SignInRequired";
+
+  constructor(message = "the user's session has ended", options?: { cause?: unknown }) {
+    super("sign-in", message, options);
   }
 }
 

@@ -1,6 +1,7 @@
 /** The parts that are the same on every platform. `openAgent` serves platforms without an entry point of their own. */
 
 export type { Agent, Drain } from "./agent/agent.js";
+export type { CredentialAnswer, CredentialSource } from "./agent/backend.js";
 export type { Body, DurableOptions, SendOptions } from "./agent/content.js";
 export { generateKeys } from "./agent/credential.js";
 export type { AgentEvent, Discontinuity, Live, Message, Presence, StateLost, Subscription } from "./agent/events.js";
@@ -23,6 +24,6 @@ export type { UnsentList } from "./client/unsent-view.js";
 export type { ReceiptState } from "./core/context.js";
 export type { Settings } from "./core/settings.js";
 export type { Changes, Records } from "./core/state.js";
-export { AgentEnded, type EndReason, type ErrorCode, RoamcastError } from "./errors.js";
+export { AgentEnded, type EndReason, type ErrorCode, RoamcastError, SignInRequired } from "./errors.js";
 export type { MessageId, MessageKey } from "./wire/frames.js";
 export type { Primitives } from "./wire/primitives.js";

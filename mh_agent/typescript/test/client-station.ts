@@ -2,11 +2,13 @@
 
 import type { ClientOptions, MessageKey } from "../src/index.js";
 import { decodeText, EMPTY, latin1 } from "../src/wire/bytes.js";
+import { endOf } from "./passes.js";
 import { filled } from "./recording.js";
 import { CREDENTIAL, opening, ScriptedSocket } from "./scripted.js";
 
 const [HELLO, ACK, DATA, PING] = [1, 2, 3, 4];
 const [MAIL, REFUSED] = [1, 2];
+const NO_SESSION = 17;
 let ids = 0;
 
 export const OPTIONS: Omit<ClientOptions, "adopt"> = {
@@ -32,6 +34,13 @@ export class Station {
   readonly absent: number[] = [];
   /** The number up to which a PONG reports the host's messages as replicated. */
   safe = 0;
+  /** The group's clock in Unix seconds, if the host needs a pass. */
+  clock: (() => number) | null = null;
+  /** The passes that PINGs have carried. */
+  readonly extensions: Uint8Array[] = [];
+  /** The end of the session's pass, and the timer that then ends the session. */
+  private until = 0;
+  private expiry: ReturnType<typeof setTimeout> | undefined;
   /** The items of the host's stream, without their ids. */
   private readonly mails: unknown[][] = [];
   private session: { socket: ScriptedSocket; epoch: number; sent: number } | null = null;
@@ -85,10 +94,19 @@ export class Station {
     return socket;
   };
 
+  private endSessionAt(until: number): void {
+    this.until = until;
+    clearTimeout(this.expiry);
+    if (this.clock) this.expiry = setTimeout(() => this.say([NO_SESSION]), Math.max(1, 1000 * (until - this.clock())));
+  }
+
   private answer(socket: ScriptedSocket, frame: Frame): void {
     const { received, mails } = this;
+    const pass = (frame as unknown[])[frame[0] === HELLO ? 16 : 5] as Uint8Array | undefined;
     if (frame[0] === HELLO && this.refusal) {
       void socket.say([16, this.refusal, "no"]);
+    } else if (frame[0] === HELLO && this.clock && endOf(pass) <= this.clock()) {
+      void socket.say([16, "lapsed", "the pass has ended"]);
     } else if (frame[0] === HELLO && this.resetsNext) {
       this.resetsNext = false;
       void socket.say([13, frame[5], received.splice(0).length]);
@@ -97,6 +115,7 @@ export class Station {
       const [acked, given] = ((frame as unknown[])[11] ?? []) as number[][];
       const [epoch, at] = [frame[5], given?.[1] ?? 0];
       this.sessions++;
+      this.endSessionAt(endOf(pass));
       this.session = { socket, epoch, sent: at };
       this.acknowledged = acked?.[1] ?? 0;
       void socket.say(...opening(frame, at, { lastNumber: received.length, absent: this.absent.splice(0) }));
@@ -109,6 +128,10 @@ export class Station {
       void socket.say([10, frame[1], number, 1, 1000 + number]);
     } else if (frame[0] === ACK || frame[0] === PING) {
       this.acknowledged = ((frame as unknown[])[3] as number[] | undefined)?.[1] ?? 0;
+      if (frame[0] === PING && pass) {
+        this.extensions.push(pass);
+        this.endSessionAt(Math.max(this.until, endOf(pass)));
+      }
       if (frame[0] === PING) void socket.say([11, mails.length, this.safe, [], 0, 0, EMPTY, 0, [], mails.length]);
     }
   }

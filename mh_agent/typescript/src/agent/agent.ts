@@ -306,11 +306,30 @@ export class Agent implements AsyncIterable<AgentEvent> {
     if (this.isDetached) return;
     this.drains.cancelSuspension();
     this.driver.run((core) => core.resume());
+    this.retryRenewal();
   }
 
   /** Reconnect now, because the device has changed network. */
   networkChanged(): void {
-    if (!this.isDetached) this.driver.run((core) => core.networkChanged());
+    if (this.isDetached) return;
+    this.driver.run((core) => core.networkChanged());
+    this.retryRenewal();
+  }
+
+  /**
+   * Continue with the pass of a new credential, given as text. A session is not interrupted, and a lapsed host attaches.
+   *
+   * Throws `bad-credential` for that of another group, host or key. One without a pass changes nothing. The agent does
+   * not save the credential, so give the newest one to the next `open`.
+   */
+  renew(credential: string): void {
+    this.driver.renewal.accept(credential);
+    this.driver.changes.emit();
+  }
+
+  /** @internal End the pause after a failed renewal. */
+  retryRenewal(): void {
+    this.driver.renewal.hurry();
   }
 
   /** Test the link every few seconds for this long, so that a silent station is noticed while you await a reply. */

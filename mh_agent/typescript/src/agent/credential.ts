@@ -1,7 +1,9 @@
 /** The credential that `mss-station hosts enrol` writes, and keys that are made on the device. */
 
+import { hexToBytes } from "@noble/hashes/utils.js";
 import { parse } from "smol-toml";
 import { RoamcastError } from "../errors.js";
+import { EMPTY } from "../wire/bytes.js";
 import { type KeyPair, keyPairOf } from "../wire/curve.js";
 import type { Station } from "../wire/frames.js";
 import { PORTABLE } from "../wire/primitives.js";
@@ -9,6 +11,14 @@ import { decodeKey, encodeKey } from "../wire/z85.js";
 import { type ServiceOptions, servicesOf } from "./platform.js";
 
 const RELAY_URL = /^wss?:\/\/(\[[0-9a-f:.]+\]|[\w.-]+)(:\d+)?(\/[\w.~%+=@-]+)*$/i;
+const PASS = /^[0-9a-f]{164}$/;
+
+/** What a renewal must not change. `publicKey` is in Z85. */
+export interface Holder {
+  group: string;
+  name: string;
+  publicKey: string;
+}
 
 export interface Credential {
   group: string;
@@ -17,6 +27,8 @@ export interface Credential {
   last: number;
   stations: Station[];
   relays: string[];
+  /** The pass of a login that expires; empty if there is none. */
+  login: Uint8Array;
 }
 
 /** Return a key pair in Z85. Enrol the host with `publicKey`, and pass `secretKey` to `open`. */
@@ -32,9 +44,7 @@ export function readCredential(
   given: { secretKey?: string; relays?: readonly string[] },
   primitives = PORTABLE,
 ): Credential {
-  if (typeof text !== "string") throw new TypeError("the credential must be the text of its file");
   const table = parsed(text);
-  if (table.format !== 1) throw invalid("it does not have format 1; enrol the host again, or upgrade this package");
   const secret = given.secretKey ?? table.secret;
   if (secret === undefined) throw invalid("it has no secret key; pass the device's key as the option secretKey");
   const secretKey = typeof secret === "string" && decodeKey(secret.trim());
@@ -56,16 +66,37 @@ export function readCredential(
     last: slotIn(table, "last"),
     stations,
     relays,
+    login: passIn(table),
   };
 }
 
+/** Return the pass of a new credential for the same host and key; empty if it has none. Throws RoamcastError. */
+export function renewedPass(text: string, { group, name, publicKey }: Holder): Uint8Array {
+  const table = parsed(text);
+  const [given, own] = [`${textIn(table, "group")}/${textIn(table, "name")}`, `${group}/${name}`];
+  const remedy = "a renewal must enrol the same host with the same key";
+  if (given !== own) throw invalid(`it is for the host ${given}, not for ${own}; ${remedy}`);
+  if (table.public !== publicKey) throw invalid(`it was issued for another key; ${remedy}`);
+  return passIn(table);
+}
+
+function passIn({ pass }: Record<string, unknown>): Uint8Array {
+  if (pass === undefined) return EMPTY;
+  if (typeof pass !== "string" || !PASS.test(pass)) throw invalid("its pass is damaged; fetch the credential again");
+  return hexToBytes(pass);
+}
+
 function parsed(text: string): Record<string, unknown> {
+  if (typeof text !== "string") throw new TypeError("the credential must be the text of its file");
   if (text.includes("\0")) throw invalid("it contains zero characters; decode the file as UTF-16, or save it as UTF-8");
+  let table: Record<string, unknown>;
   try {
-    return parse(text.replace(/^\ufeff/, ""));
+    table = parse(text.replace(/^\ufeff/, ""));
   } catch {
     throw invalid("it is not TOML; pass the unchanged text of the file from `mss-station hosts enrol`, not its path");
   }
+  if (table.format !== 1) throw invalid("it does not have format 1; enrol the host again, or upgrade this package");
+  return table;
 }
 
 function relaysOf(listed: unknown): string[] {

@@ -47,6 +47,7 @@ export class DrainProgress {
   ) {
     driver.run((core) => core.reconnectIfDead());
     driver.links.resetDialTimeout();
+    driver.renewal.hurry();
     this.isFlushed = flushCondition(driver);
     this.limit = new TimeLimit(driver, timeout);
     this.prober = new Timer(driver.timers);
@@ -69,7 +70,8 @@ export class DrainProgress {
     const { session, attachment } = this.driver.core;
     let awaited = this.confirmation ? "the station's confirmation" : "the backlog";
     if (!this.isFlushed()) awaited = "queued messages to be sent";
-    if (!session) awaited = `a station${attachment.problem ? ` (${attachment.problem})` : ""}`;
+    const problem = this.driver.renewal.problem ?? attachment.problem;
+    if (!session) awaited = `a station${problem ? ` (${problem})` : ""}`;
     return `the drain has ended while it waited for ${this.missing ? missing(this.missing) : awaited}`;
   }
 

@@ -11,11 +11,13 @@ import { MS, NEVER } from "../core/settings.js";
 import type { Changes } from "../core/state.js";
 import { messageOf, RoamcastError } from "../errors.js";
 import { Committer } from "./committer.js";
+import type { Holder } from "./credential.js";
 import type { DeviceClock } from "./device-clock.js";
 import type { Links } from "./links.js";
 import { closings } from "./open-queue.js";
 import type { Store } from "./platform.js";
 import { Receipts } from "./receipts.js";
+import { Renewal } from "./renewal.js";
 import { Timer, type Timers } from "./timers.js";
 import { Listeners, until, type WaitOptions } from "./waiting.js";
 
@@ -29,6 +31,7 @@ export class Driver {
   /** Called whenever something may have changed. */
   readonly changes = new Listeners<void>();
   readonly receipts: Receipts;
+  readonly renewal: Renewal;
   readonly live = { sent: 0, dropped: 0, waiting: 0 };
   /** Set once the driver has stopped: the error of all later calls. */
   stopped: RoamcastError | null = null;
@@ -44,7 +47,9 @@ export class Driver {
     private readonly store: Store,
     readonly links: Links,
     readonly timers: Timers,
+    holder: Holder,
   ) {
+    this.renewal = new Renewal(this, holder);
     this.timer = new Timer(timers);
     this.receipts = new Receipts(core.context.name, (condition, options) => this.waitFor(condition, options));
     store.onLost?.((error) => void this.stop(error).catch(() => {}));
@@ -109,7 +114,7 @@ export class Driver {
       if (effects.length || changes.size) this.changes.emit();
     });
     this.committer.done.catch((error) => this.stop(asStateError(error))).catch(() => {});
-    if (!this.stopped) this.setTimer(this.core.nextDeadline);
+    if (!this.stopped) this.wakeAt(this.core.nextDeadline);
   }
 
   private async write(changes: Changes): Promise<void> {
@@ -121,7 +126,8 @@ export class Driver {
     }
   }
 
-  private setTimer(at: number): void {
+  /** Run the timers and report a change at this time, or earlier. The request ends with the next such change. */
+  wakeAt(at: number): void {
     if (at >= this.timerAt) return;
     this.timerAt = at;
     this.timer.set((at - this.core.context.now) / MS, () => void this.runTimers());

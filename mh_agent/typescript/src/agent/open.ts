@@ -8,6 +8,7 @@ import { messageOf, RoamcastError } from "../errors.js";
 import { readBigEndian } from "../wire/bytes.js";
 import { encodeKey } from "../wire/z85.js";
 import { Agent } from "./agent.js";
+import type { CredentialSource } from "./backend.js";
 import { durationOf } from "./content.js";
 import { readCredential } from "./credential.js";
 import { DeviceClock } from "./device-clock.js";
@@ -25,6 +26,15 @@ export interface AgentOptions extends WaitOptions, ServiceOptions {
   relays?: readonly string[] | undefined;
   /** The key from `generateKeys`, for a credential that was issued for its public key. It is never stored. */
   secretKey?: string | undefined;
+  /**
+   * Fetch a new credential for the same host and key. With this, the agent renews a login that expires by itself.
+   *
+   * It is called at half of the pass's lifetime and when a station refuses the pass, but never while the agent is
+   * suspended. After an error or 30 s, it is called again. Throw `SignInRequired` if the user must sign in again.
+   */
+  renew?: CredentialSource | undefined;
+  /** @internal Whether the backend has refused the last renewal of an earlier run. */
+  signInRequired?: boolean | undefined;
   /** Has no effect, because only `ack` acknowledges an event. */
   acknowledge?: "manual" | undefined;
   /** Open the state without using the network, until `resume` or `drain`. */
@@ -44,13 +54,16 @@ export async function openAgent(
 ): Promise<Agent> {
   const services = servicesOf(options, (size) => platform.randomBytes(size));
   const credential = readCredential(credentialText, options, services.primitives);
-  const { group, name, stations, last, keys } = credential;
+  const { group, name, stations, last, keys, login } = credential;
+  const publicKey = encodeKey(keys.publicKey);
   const settings = settingsOf(options);
   const { acknowledge = "manual", signal } = options;
   if (acknowledge !== "manual")
     throw new RangeError(
       "the agent acknowledges nothing by itself; remove the option acknowledge, and call ack() on each event",
     );
+  if (options.renew !== undefined && typeof options.renew !== "function")
+    throw new TypeError("the option renew must be a function that fetches a credential from your backend");
   const random32 = () => readBigEndian(services.randomBytes(4));
   random32(); // an existing state would need no random bytes until its first connection
   throwIfAborted(signal);
@@ -64,9 +77,9 @@ export async function openAgent(
       throwIfAborted(signal);
       const clock = new DeviceClock();
       const context = new Context(name, settings, state, random32, clock.read());
-      const core = new Core(context, { stations, last, publicKey: encodeKey(keys.publicKey) });
+      const core = new Core(context, { stations, last, publicKey, login });
       const links = new Links(new Dialer(platform, services, keys), credential.relays);
-      return new Driver(core, clock, store, links, services.timers);
+      return new Driver(core, clock, store, links, services.timers, { group, name, publicKey });
     } catch (error) {
       await store?.close().catch(() => {});
       throwIfAborted(signal);
@@ -87,6 +100,7 @@ async function start(driver: Driver, options: AgentOptions): Promise<Agent> {
   const agent = new Agent(driver);
   if (options.onStatus) agent.onStatus(options.onStatus);
   if (options.onReceipt) agent.onReceipt(options.onReceipt);
+  if (options.renew) driver.renewal.start(options.renew, !!options.signInRequired);
   try {
     driver.run((core) => options.suspended || core.resume());
     await driver.durable();

@@ -19,6 +19,10 @@ export interface Status {
    * for that station. A refusal in the handshake is not authenticated, so erase nothing because of it.
    */
   keyRefused: boolean;
+  /** Whether a station has refused the pass of a login that expires, since the last session or the last new pass. */
+  lapsed: boolean;
+  /** True from the backend's refusal to renew the login until the next renewal. Nothing is erased meanwhile. */
+  signInRequired: boolean;
   /** Why the state is `ended`; otherwise null. */
   ended: EndReason | null;
   /** Set while a station asks to wait. `since` is in Unix microseconds. */
@@ -41,7 +45,7 @@ export interface Status {
   incarnation: string;
 }
 
-export function statusOf({ core, live, stopped }: Driver): Status {
+export function statusOf({ core, live, renewal, stopped }: Driver): Status {
   const { acknowledgements, attachment, context, session } = core;
   const { identity, inbox, outbox, liveness } = core.host;
   const { roaming } = attachment;
@@ -52,8 +56,16 @@ export function statusOf({ core, live, stopped }: Driver): Status {
     state: stopped && !core.end ? "off" : attachment.phase,
     station: context.connection && !stopped ? roaming.nameOf(attachment.station) : null,
     stations: roaming.stations.map(([id]) => id),
-    problem: stopped?.message ?? attachment.problem ?? core.badFrame ?? session?.problem ?? blockedProblem(core),
+    problem:
+      stopped?.message ??
+      (core.end ? null : renewal.problem) ??
+      attachment.problem ??
+      core.badFrame ??
+      session?.problem ??
+      blockedProblem(core),
     keyRefused: attachment.isKeyRefused || core.end?.reason === "revoked",
+    lapsed: attachment.lapse !== null,
+    signInRequired: renewal.signInRequired,
     ended: core.end?.reason ?? null,
     waiting: wait && { reason: wait.reason, station: roaming.nameOf(wait.station), since: wait.since },
     outbox: outbox.size,

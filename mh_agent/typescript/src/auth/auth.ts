@@ -12,6 +12,7 @@
  */
 
 import { servicesOf } from "../agent/platform.js";
+import { CALLBACK_TIMEOUT, retryDelay, stillRunning } from "../agent/time-limits.js";
 import { Timer } from "../agent/timers.js";
 import { Listeners } from "../agent/waiting.js";
 import { type Client, type SignOutOptions, signOutRequest } from "../client/client.js";
@@ -21,7 +22,6 @@ import { secondsToSend } from "../client/protocol.js";
 import { setupOf } from "../client/registry.js";
 import type { AskBackend, Revocation } from "../client/revocation.js";
 import { isSame } from "../client/snapshots.js";
-import { CALLBACK_TIMEOUT, retryDelay, stillRunning } from "../client/time-limits.js";
 import { messageOf, RoamcastError } from "../errors.js";
 import { Outboxes } from "./outboxes.js";
 import { AuthRecord, type Change, type Outbox, type Saved } from "./record.js";

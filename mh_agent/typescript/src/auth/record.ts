@@ -1,10 +1,10 @@
 /** The one record in which all tabs keep who is signed in, and what remains to be done after a sign-out. */
 
+import { within } from "../agent/time-limits.js";
 import type { Timers } from "../agent/timers.js";
 import type { Environment } from "../client/environment.js";
 import type { SignOutIntent } from "../client/protocol.js";
 import type { OutboxStatus } from "../client/snapshots.js";
-import { within } from "../client/time-limits.js";
 import { RoamcastError } from "../errors.js";
 import { decodeText, encodeText } from "../wire/bytes.js";
 import type { Login } from "./status.js";

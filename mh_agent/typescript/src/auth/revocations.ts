@@ -1,8 +1,8 @@
 /** Tell the backend of each login that has ended, until it has answered. */
 
+import { CALLBACK_TIMEOUT, within } from "../agent/time-limits.js";
 import type { Timers } from "../agent/timers.js";
 import { abortable } from "../agent/waiting.js";
-import { CALLBACK_TIMEOUT, within } from "../client/time-limits.js";
 import type { AuthRecord } from "./record.js";
 import type { Login } from "./status.js";
 

@@ -1,6 +1,7 @@
 /** The client's interface. See docs/reference/typescript.md. */
 
 import { type Body, type DurableOptions, durationOf, keyOf, type SendOptions } from "../agent/content.js";
+import { within } from "../agent/time-limits.js";
 import type { UnsentMessage } from "../agent/unsent.js";
 import { abortable, type Listeners, type WaitOptions } from "../agent/waiting.js";
 import { RoamcastError } from "../errors.js";
@@ -18,7 +19,6 @@ import {
   type OutboxStatus,
 } from "./snapshots.js";
 import type { Tab } from "./tab.js";
-import { within } from "./time-limits.js";
 
 const DAY = 86_400;
 const CLOSE_TIMEOUT = 5;

@@ -1,13 +1,13 @@
 /** Pass an agent's events to the handlers, one batch at a time, and acknowledge each when all have saved it. */
 
 import type { Agent } from "../agent/agent.js";
+import { retryDelay, within } from "../agent/time-limits.js";
 import type { Timers } from "../agent/timers.js";
 import type { Unsent } from "../agent/unsent.js";
 import { until } from "../agent/waiting.js";
 import { AgentEnded, messageOf } from "../errors.js";
 import type { Handlers } from "./handlers.js";
 import { type ClientEvent, eventSnapshot } from "./snapshots.js";
-import { retryDelay, within } from "./time-limits.js";
 
 export class Delivery {
   /** Why the current event could not be saved. */

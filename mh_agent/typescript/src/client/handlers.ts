@@ -1,7 +1,7 @@
+import { CALLBACK_TIMEOUT } from "../agent/time-limits.js";
 import { Timer, type Timers } from "../agent/timers.js";
 import { Listeners } from "../agent/waiting.js";
 import type { ClientEvent } from "./snapshots.js";
-import { CALLBACK_TIMEOUT } from "./time-limits.js";
 
 /**
  * Saves an event. `signal` aborts when the event can no longer be acknowledged here: after a failed write, a sign-out,

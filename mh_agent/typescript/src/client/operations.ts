@@ -2,6 +2,7 @@
 
 import type { Agent } from "../agent/agent.js";
 import type { Receipt } from "../agent/receipts.js";
+import { within } from "../agent/time-limits.js";
 import type { Timers } from "../agent/timers.js";
 import type { Unsent } from "../agent/unsent.js";
 import { CALL_KEYS_MAX } from "../core/outcomes.js";
@@ -9,7 +10,6 @@ import { RoamcastError } from "../errors.js";
 import type { Account } from "./account.js";
 import type { Call, SendRequest } from "./protocol.js";
 import { type ClientReceipt, receiptSnapshot, unrecorded } from "./snapshots.js";
-import { within } from "./time-limits.js";
 
 /** Seconds for which an app in the background stays attached to send its outbox. */
 const BACKGROUND_FLUSH_TIMEOUT = 3;

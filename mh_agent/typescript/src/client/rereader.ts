@@ -1,6 +1,6 @@
+import { retryDelay } from "../agent/time-limits.js";
 import { GLOBAL_TIMERS, Timer } from "../agent/timers.js";
 import { Listeners, until } from "../agent/waiting.js";
-import { retryDelay } from "./time-limits.js";
 
 /** Between the reads of a burst, the database is left to the handlers for this long. */
 const PAUSE_MS = 100;

@@ -1,12 +1,12 @@
 /** Find out whether a host has ended for good. A refusal in the handshake can be forged, so the backend is asked. */
 
 import type { Agent } from "../agent/agent.js";
+import { CALLBACK_TIMEOUT, pause, retryDelay, within } from "../agent/time-limits.js";
 import type { Timers } from "../agent/timers.js";
 import { abortable, throwIfAborted } from "../agent/waiting.js";
 import { RoamcastError } from "../errors.js";
 import type { Account } from "./account.js";
 import type { LoginFacts } from "./options.js";
-import { CALLBACK_TIMEOUT, pause, retryDelay, within } from "./time-limits.js";
 
 /** The backend's statement that it has revoked a host. */
 export interface Revocation {

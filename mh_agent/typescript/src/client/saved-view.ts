@@ -1,7 +1,7 @@
+import { CALLBACK_TIMEOUT, stillRunning } from "../agent/time-limits.js";
 import { GLOBAL_TIMERS, Timer } from "../agent/timers.js";
 import type { Client } from "./client.js";
 import { Rereader } from "./rereader.js";
-import { CALLBACK_TIMEOUT, stillRunning } from "./time-limits.js";
 
 /** For each client, the readers of the views that have a subscriber. */
 const readers = new WeakMap<Client, Set<Rereader>>();

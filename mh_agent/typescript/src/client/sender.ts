@@ -6,6 +6,7 @@
  */
 
 import type { Agent } from "../agent/agent.js";
+import { pause, retryDelay, within } from "../agent/time-limits.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
@@ -15,7 +16,6 @@ import type { Activity, Channel, ErasableStore, Setup } from "./environment.js";
 import type { TabMessage } from "./protocol.js";
 import { type AskBackend, type Revocation, revocationOf } from "./revocation.js";
 import { isSame, type OutboxStatus } from "./snapshots.js";
-import { pause, retryDelay, within } from "./time-limits.js";
 
 /** Seconds for which a host whose outbox is empty tries to leave. */
 const LEAVE_TIMEOUT = 5;

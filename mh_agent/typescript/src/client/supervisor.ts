@@ -2,6 +2,7 @@
 
 import type { Agent } from "../agent/agent.js";
 import type { BacklogWatch } from "../agent/backlog-watch.js";
+import { retryDelay, stillRunning, within } from "../agent/time-limits.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
@@ -16,7 +17,6 @@ import type { FromOwner, SignOut, SignOutIntent, SignOutRequest } from "./protoc
 import { endOfInherited, isUntried, type Revocation } from "./revocation.js";
 import { isSame, receiptSnapshot, type SharedStatus, STARTING } from "./snapshots.js";
 import { withoutSpentKeys } from "./spent-keys.js";
-import { retryDelay, stillRunning, within } from "./time-limits.js";
 
 /** An agent that has run for this many milliseconds ends a series of failures. */
 const STABLE_MS = 30_000;

@@ -6,6 +6,7 @@
  * same client.
  */
 
+import { within } from "../agent/time-limits.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
 import { messageOf, RoamcastError } from "../errors.js";
 import { crc32 } from "../wire/bytes.js";
@@ -25,7 +26,6 @@ import {
   unpackError,
 } from "./protocol.js";
 import { type ClientEvent, type ClientReceipt, type ClientStatus, isSame, STARTING } from "./snapshots.js";
-import { within } from "./time-limits.js";
 
 /** Seconds for which a service worker's last call waits for the agent to detach. */
 const DETACH_TIMEOUT = 1;

@@ -10,6 +10,7 @@
  * Suspending leads from any phase to `off`. A final refusal, or leaving, leads to `ended`.
  */
 
+import { EMPTY } from "../wire/bytes.js";
 import { type LinkOptions, type Station, VERSION } from "../wire/frames.js";
 import { type Handshake, Handshakes, ROUND_TRIPS } from "./handshakes.js";
 import type { Host } from "./host.js";
@@ -35,6 +36,10 @@ export class Attachment {
   problem: string | null = null;
   /** Whether a handshake has been refused for this host's key since the last session. */
   isKeyRefused = false;
+  /** The pass for HELLO. */
+  login = EMPTY;
+  /** A station's reason for refusing that pass, if one has done so since the last session. */
+  lapse: string | null = null;
   /** Set if this round has met a station that is too old. That says more than the failures of the others. */
   private versionProblem: string | null = null;
   /** The options of the current connection. */
@@ -212,7 +217,7 @@ export class Attachment {
     patience.welcomed(dialledAt, delay.shortest);
     this.phase = "open";
     this.last = this.station;
-    this.problem = this.versionProblem = null;
+    this.problem = this.versionProblem = this.lapse = null;
     this.isKeyRefused = false;
     this.roaming.attached(this.station);
     this.roaming.update(stations);
@@ -355,6 +360,7 @@ export class Attachment {
       proof: identity.proof,
       unchangedFrom: token ? outbox.lastChange + 1 : 0,
       sentTo: outbox.sentToForHello(),
+      login: this.login,
     });
   }
 }

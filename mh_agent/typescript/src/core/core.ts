@@ -31,6 +31,8 @@ export interface Enrolment {
   /** The slot of the station that enrolled the host. */
   last: number;
   publicKey: string;
+  /** The pass of the credential, if that has one. */
+  login?: Uint8Array;
 }
 
 /** The keys of a sending call. `callKey` names one call of the application, which a client may try several times. */
@@ -68,6 +70,7 @@ export class Core {
   ) {
     this.host = new Host(context);
     this.attachment = new Attachment(this.host, enrolment.stations, enrolment.last);
+    if (enrolment.login) this.attachment.login = enrolment.login;
     this.fastReconnect = new FastReconnect(this.host, this.attachment);
     this.redelivery = new Redelivery(this.host, this.attachment.last);
     this.acknowledgements = new Acknowledgements(this);
@@ -145,6 +148,14 @@ export class Core {
     attachment.abandonHandshakes();
     attachment.roaming.forgetFailures();
     attachment.startRound();
+  }
+
+  /** Use a new pass. An open session continues with it, and a host without one attaches at once. */
+  renewLogin(login: Uint8Array): void {
+    this.attachment.login = login;
+    this.attachment.lapse = null;
+    if (this.session) this.session.ping(undefined, login);
+    else this.networkChanged();
   }
 
   /** Test the link, and replace it within seconds if it is dead, because a drain has begun. */
@@ -376,7 +387,11 @@ export class Core {
     else if (code === "gone" || (code === "revoked" && this.session)) this.exclude(code, text);
     // Before WELCOME, a key that counts as revoked may only be too new for this station.
     else if (code === "version" || code === "name" || code === "revoked") this.finish(code, text);
-    else {
+    else if (code === "lapsed" && !this.session) {
+      // Another station may accept the pass: this one may not know its signer yet, or its clock may be fast.
+      this.attachment.lapse = text;
+      this.attachment.failed(`refused: ${code}: ${text}`);
+    } else {
       this.closeSession();
       this.attachment.problem = `refused: ${code}: ${text}`;
       this.attachment.pause();

@@ -4,6 +4,7 @@
  * Nothing is repaired within a session. If a frame is lost or invalid, `receive` returns why the session is over.
  */
 
+import { EMPTY } from "../wire/bytes.js";
 import {
   type DownFrame,
   type Item,
@@ -243,9 +244,10 @@ export class Session {
     return null;
   }
 
-  ping(timeout?: number): void {
+  /** `login` is a new pass. */
+  ping(timeout?: number, login = EMPTY): void {
     const { context, outbox, inbox, liveness } = this.host;
-    this.report("ping");
+    this.report("ping", login);
     this.liveUplink.pinged(context.now);
     liveness.pinged(outbox.size > 0 || inbox.unacknowledged > 0, timeout);
   }
@@ -295,7 +297,7 @@ export class Session {
     return cursor.unreported.entries > 0 || token.isUnreported;
   }
 
-  private report(type: "ack" | "ping"): void {
+  private report(type: "ack" | "ping", login = EMPTY): void {
     const { context, inbox, liveness, listing } = this.host;
     this.ackAt = NEVER;
     const position = { epoch: this.welcome.epoch, cursor: inbox.cursor.report(), acked: inbox.token.report() };
@@ -304,7 +306,7 @@ export class Session {
       liveness.pings.recordAnswer();
     } else {
       this.query = listing.due;
-      context.send({ type, ...position, query: this.query });
+      context.send({ type, ...position, query: this.query, login });
     }
   }
 }

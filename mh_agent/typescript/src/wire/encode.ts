@@ -22,7 +22,7 @@ function elementsOf(f: UpFrame): unknown[] {
     case "hello": {
       const token = f.token && [f.token.acked, f.token.given, f.token.past];
       const start = [1, f.version, f.name, f.incarnation, f.ephemeral, f.epoch, f.last, f.lastEpoch, f.cursor];
-      const added = trimmed(f.proof, f.unchangedFrom, f.sentTo);
+      const added = trimmed(f.proof, f.unchangedFrom, f.sentTo, f.login);
       const retained = added.length || f.retained[0] ? f.retained : null;
       return [...start, f.firstUnacked, f.pingS, ...trimmed(token, retained), ...added];
     }
@@ -31,7 +31,7 @@ function elementsOf(f: UpFrame): unknown[] {
     case "data":
       return [3, f.epoch, f.number, f.cursor, f.to, f.body, ...trimmed(plain(f.properties), f.lifetime, f.arrival)];
     case "ping":
-      return [4, f.epoch, f.cursor, ...trimmed(f.acked, f.query)];
+      return [4, f.epoch, f.cursor, ...trimmed(f.acked, f.query, f.login)];
     case "detach":
       return [5, f.epoch];
     case "leave":

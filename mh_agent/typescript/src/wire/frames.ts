@@ -94,6 +94,8 @@ export interface Hello {
   proof: Uint8Array;
   unchangedFrom: number;
   sentTo: Vector;
+  /** The pass of a login that expires; empty if there is none. */
+  login: Uint8Array;
 }
 
 interface Durable extends Content {
@@ -130,7 +132,7 @@ export type UpFrame =
   | ({ type: "data"; to: string | null } & Durable)
   | ({ type: "topicData"; kind: Kind; topic: string; timestamp: number } & Durable)
   | { type: "ack"; epoch: number; cursor: number; acked: Vector }
-  | { type: "ping"; epoch: number; cursor: number; acked: Vector; query: number }
+  | { type: "ping"; epoch: number; cursor: number; acked: Vector; query: number; login: Uint8Array }
   | { type: "detach" | "leave" | "heard"; epoch: number }
   | { type: "seen"; epoch: number; seen: MessageId[]; ack: number; highestSent: number; stored: number[] }
   | { type: "liveFlow"; paused: boolean }

@@ -1,7 +1,7 @@
 /** Time limits without `AbortSignal.timeout` and `AbortSignal.any`, which React Native lacks. */
 
-import { Timer, type Timers } from "../agent/timers.js";
-import { abortable, throwIfAborted } from "../agent/waiting.js";
+import { Timer, type Timers } from "./timers.js";
+import { abortable, throwIfAborted } from "./waiting.js";
 
 const RETRY_DELAY_MAX = 30;
 
