@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import datetime
-from math import floor
 from pathlib import Path
 
 from roamcast.mss_station.admin.client import await_catch_up
@@ -26,7 +25,7 @@ def read_valid_until(time: datetime | str | None) -> int | None:
             time = datetime.fromisoformat(time.strip().upper())
     if not isinstance(time, datetime) or time.utcoffset() is None:
         raise UsageError("valid_until must be a time with its offset from UTC, such as 2030-05-01T17:00:00Z (RFC 3339)")
-    return floor(time.timestamp())
+    return int(time.replace(microsecond=0).timestamp())
 
 
 def check_nobody_shut_out(path: Path, text: str) -> None:

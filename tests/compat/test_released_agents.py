@@ -11,7 +11,7 @@ import pytest
 from roamcast.middleware.model import payloads
 from roamcast.transport.wire.properties import encode_properties
 from tests.compat import failover_group
-from tests.compat.deployment import Deployment
+from tests.compat.deployment import Deployment, wait
 from tests.compat.releases import LATEST, NEXT_DAY
 
 Versions = dict[str, Deployment]
@@ -126,3 +126,18 @@ def test_released_agents_receive_what_a_failover_group_holds(released_code: Path
 def test_a_process_with_the_wrong_code_is_detected(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match="expected code from"), Deployment(tmp_path, tmp_path / "empty") as wrong:
         wrong.run("mh-agent --help")
+
+
+@pytest.mark.long
+def test_a_released_agent_that_needs_a_login_waits_and_loses_nothing(released_code: Path, tmp_path: Path) -> None:
+    with Deployment(tmp_path) as current, Deployment(tmp_path, released_code) as released:
+        current.create_group("ada", "bob", stations=["north"])
+        current.attach("ada", "north")
+        current.admin("config set north settings/login-exempt ada --confirm")
+        current.admin("hosts enrol north bob --out bob.toml --valid-until 2999-01-01T00:00:00Z")
+        released.call("open", "bob")  # it reads the credential, but cannot show the pass
+        released.call("invoke", "bob", "send", "ada", b"end")
+        current.call("submit", "ada", "send", "bob", b"end")
+        wait(lambda: "lapsed" in (released.call("status", "bob")["problem"] or ""), "bob is refused")
+        current.admin("config delete north settings/login-exempt")
+        assert released.receive_until("bob", b"end") == current.receive_until("ada", b"end") == []
