@@ -138,10 +138,11 @@ export class Origin {
         isKilled ? Promise.reject(new Error("killed")) : action(...values);
     const environment = this.environment("auth", page);
     const { enrol = OPTIONS.enrol, erase = () => {}, revoke = () => {}, checkRevoked } = options;
+    const common = { ...OPTIONS, randomBytes: options.randomBytes ?? OPTIONS.randomBytes };
     const auth = new Auth<L>(
-      { ...OPTIONS, enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke), checkRevoked },
+      { ...common, enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke), checkRevoked },
       { ...environment, isServiceWorker, openStore: alive(environment.openStore) },
-      (own) => newClient({ ...OPTIONS, ...own }, { ...this.environment(own.user, page), isServiceWorker }).client,
+      (own) => newClient({ ...common, ...own }, { ...this.environment(own.user, page), isServiceWorker }).client,
       (own) => this.environment(own.user, page),
     );
     const kill = () => {

@@ -80,6 +80,11 @@ export function renewedPass(text: string, { group, name, publicKey }: Holder): U
   return passIn(table);
 }
 
+/** Return whether the text of a credential that has been read before has a pass. */
+export function hasPass(text: string): boolean {
+  return parsed(text).pass !== undefined;
+}
+
 function passIn({ pass }: Record<string, unknown>): Uint8Array {
   if (pass === undefined) return EMPTY;
   if (typeof pass !== "string" || !PASS.test(pass)) throw invalid("its pass is damaged; fetch the credential again");

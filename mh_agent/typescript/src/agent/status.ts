@@ -58,7 +58,7 @@ export function statusOf({ core, live, renewal, stopped }: Driver): Status {
     stations: roaming.stations.map(([id]) => id),
     problem:
       stopped?.message ??
-      (core.end ? null : renewal.problem) ??
+      (core.end || attachment.isKeyRefused ? null : renewal.problem) ??
       attachment.problem ??
       core.badFrame ??
       session?.problem ??

@@ -9,6 +9,9 @@
  * 4. The record forgets the login, apart from its id. The next user can now sign in.
  * 5. A `Sender` sends any outbox, and erases the key. Until then, a new login of the same user inherits the host.
  * 6. The backend revokes the id. Before step 5, this would stop the messages that are being sent.
+ *
+ * A new login of the same user takes steps 1, 3 and 4, and keeps the host. If that host's login expires, signing in
+ * again is routine, so step 3 is put off until the sign-out.
  */
 
 import { servicesOf } from "../agent/platform.js";
@@ -38,6 +41,9 @@ export interface AuthOptions<L extends Login = Login> extends Omit<ClientOptions
   enrol(request: EnrolRequest, login: L): ReturnType<ClientOptions["enrol"]>;
   /**
    * Erase the application's own data of a login that has ended. It is repeated until it succeeds.
+   *
+   * If logins expire, a new login of the same user keeps the data. The sign-out then calls this once for each of their
+   * ids, with the other fields of the last login.
    *
    * Several tabs may call it, and nobody can sign in until it has succeeded. After 30 s, `problem` reports that it is
    * still running. It must not await `signIn` or `signOut`, which wait for it. Use the argument `login`, because `load`
@@ -161,7 +167,7 @@ export class Auth<L extends Login = Login> {
    *
    * A call with the current `user` and `id` updates the other fields, such as a token. A new `id` of the same user
    * keeps the host and its messages, also after a sign-out whose outbox is still being sent. Another user is signed out
-   * first.
+   * first. A renewal that has failed is repeated at once.
    */
   async signIn(login: L): Promise<Client> {
     for (const name of ["user", "id"] as const) {
@@ -175,7 +181,9 @@ export class Auth<L extends Login = Login> {
         const isHeir = saved.login.user === login.user;
         return endingOf(saved, isHeir ? { leave: false, timeout: 0, heir: login } : undefined);
       });
-      if (status.state === "signed-in" && isLogin(status, login)) return status.client;
+      if (status.state !== "signed-in" || !isLogin(status, login)) continue;
+      status.client.retryRenewal();
+      return status.client;
     }
   }
 
@@ -282,10 +290,14 @@ export class Auth<L extends Login = Login> {
         break;
       }
     }
-    const { login, unrevoked } = saved;
-    if (login) this.discarded = 0;
-    if (login) this.publish({ ...UNKNOWN, state: "signed-in", login, client: this.clientOf(login) });
-    else this.publish({ ...UNKNOWN, state: "signed-out", discarded: this.discarded });
+    const { login, continued, unrevoked } = saved;
+    if (login) {
+      this.discarded = 0;
+      const dataKey = continued[0] ?? login.id;
+      this.publish({ ...UNKNOWN, state: "signed-in", login, dataKey, client: this.clientOf(login) });
+    } else {
+      this.publish({ ...UNKNOWN, state: "signed-out", discarded: this.discarded });
+    }
     this.revocations.attempt(unrevoked);
     if (!unrevoked.length) this.failures = 0;
   }
@@ -294,7 +306,9 @@ export class Auth<L extends Login = Login> {
     const timeout = secondsToSend(ending, this.createdAt);
     const { since, leave, discard, heir } = ending;
     const options = { erase: !heir, discard, timeout, leave, joins: !timeout };
-    this.publish({ ...UNKNOWN, state: "signing-out", problem: this.current.problem });
+    const show = (state: "starting" | "signing-out") =>
+      this.publish({ ...UNKNOWN, state, problem: this.current.problem });
+    show(heir && this.current.state !== "signing-out" ? "starting" : "signing-out");
     const client = this.clientOf(login);
     try {
       await client.signOut({ ...options, reference: since });
@@ -304,15 +318,18 @@ export class Auth<L extends Login = Login> {
     }
     this.discarded = client.status.discarded;
     const status = client.left;
+    const keepsData = !!heir && client.keptExpiringHost;
+    if (!keepsData) show("signing-out");
     let saved = await this.record.read();
     // Another tab may have finished meanwhile, and the user may have signed in again.
     if (isLogin(saved, login)) {
-      await this.erase(login);
+      const unerased = [...saved.continued, login.id];
+      if (!keepsData) for (const id of unerased) await this.erase({ ...login, id });
       saved = await this.record.update((latest) => {
         if (!isLogin(latest, login) || latest.ending?.since !== since) return null;
         const ids = [...latest.inherited, login.id];
-        if (heir) return { login: heir, ending: null, inherited: ids };
-        const ended = { login: null, ending: null, inherited: [] };
+        if (heir) return { login: heir, ending: null, inherited: ids, continued: keepsData ? unerased : [] };
+        const ended = { login: null, ending: null, inherited: [], continued: [] };
         if (!status.pending && !status.failed) return { ...ended, unrevoked: [...latest.unrevoked, ...ids] };
         return { ...ended, outboxes: [...latest.outboxes, { user: login.user, since, ids, status }] };
       });
@@ -377,14 +394,18 @@ export class Auth<L extends Login = Login> {
       },
     });
     this.held = { login, client };
-    client.onStatus(({ state }) => state === "signed-out" && client === this.current.client && this.refresh());
+    client.onStatus(({ state }) => {
+      if (client !== this.current.client) return;
+      if (state === "signed-out") this.refresh();
+      else this.publish(this.current);
+    });
     return client;
   }
 
-  /** A login that enrols a host of its own has no more use for an inherited one. */
+  /** A login that enrols a host of its own has no more use for an inherited one. A renewal keeps the host. */
   private async enrol(request: EnrolRequest, login: L): ReturnType<ClientOptions["enrol"]> {
     const saved = await this.check(login);
-    if (saved.inherited.length) {
+    if (saved.inherited.length && request.host === undefined) {
       await this.record.update((latest) =>
         isLogin(latest, login) ? { inherited: [], unrevoked: [...latest.unrevoked, ...latest.inherited] } : null,
       );
@@ -412,7 +433,8 @@ export class Auth<L extends Login = Login> {
   }
 
   private publish(given: AuthStatus<L>): void {
-    const status = { ...given, outboxes: this.outboxes.status };
+    const signInRequired = !!given.client?.status.signInRequired;
+    const status = { ...given, signInRequired, outboxes: this.outboxes.status };
     const { client, ...rest } = status;
     const { client: clientBefore, ...before } = this.current;
     if (client === clientBefore && isSame(rest, before)) return;

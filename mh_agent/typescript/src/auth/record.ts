@@ -11,7 +11,7 @@ import type { Login } from "./status.js";
 
 /** The record's name and its value, which is JSON, are a stored format. */
 const NAME = "auth";
-const FORMAT = 2;
+const FORMAT = 3;
 /** A tab that has the lock for this many seconds is frozen. The store refuses its write once the lock is taken. */
 const LOCK_TIMEOUT = 3;
 
@@ -34,6 +34,8 @@ export interface Saved<L extends Login> {
   login: L | null;
   /** The ids of the earlier logins whose host `login` has inherited, in the order of `Outbox.ids`. */
   inherited: string[];
+  /** The ids of the earlier logins that `login` continues, oldest first. Their data has not been erased. */
+  continued: string[];
   /** Set from the start of the sign-out of `login`. `heir` is a new login of the same user, which keeps the host. */
   ending: (Pick<SignOutIntent, "since" | "until" | "leave" | "discard"> & { heir?: L | undefined }) | null;
   outboxes: Outbox[];
@@ -44,7 +46,7 @@ export interface Saved<L extends Login> {
 /** Return the changes for the current value, or null for none. */
 export type Change<L extends Login> = (saved: Saved<L>) => Partial<Saved<L>> | null;
 
-const NOBODY = { format: 1, login: null, inherited: [], ending: null, outboxes: [], unrevoked: [] };
+const NOBODY = { format: 1, login: null, inherited: [], continued: [], ending: null, outboxes: [], unrevoked: [] };
 
 export class AuthRecord<L extends Login> {
   /** `written` is called after each change. */
@@ -86,7 +88,9 @@ export class AuthRecord<L extends Login> {
       if (!changes) return before;
       const after = { ...before, ...changes };
       // Format 1 cannot say that a host outlasts its login, so a tab that knows no other must leave such a record alone.
-      const format = after.ending || after.inherited.length || after.outboxes.length ? FORMAT : 1;
+      // A tab that knows only format 2 would not erase the data of the continued logins.
+      const outlastsLogin = after.ending || after.inherited.length || after.outboxes.length;
+      const format = after.continued.length ? FORMAT : outlastsLogin ? 2 : 1;
       const text = JSON.stringify({ ...after, format });
       await store.commit(new Map([[NAME, encodeText(text)]]));
       this.written();

@@ -4,7 +4,8 @@
  */
 
 import type { Agent } from "../agent/agent.js";
-import { generateKeys } from "../agent/credential.js";
+import type { CredentialSource } from "../agent/backend.js";
+import { generateKeys, hasPass } from "../agent/credential.js";
 import { openAgent } from "../agent/open.js";
 import { type Store, secureRandomBytes } from "../agent/platform.js";
 import { countUnsent } from "../agent/unsent.js";
@@ -42,6 +43,8 @@ interface Profile {
   departure?: { leave: boolean; hasLogin: boolean; isRemedy?: boolean | undefined } | undefined;
   /** The id of the latest login under which the host has had a session, if that login has inherited it. */
   heir?: string | undefined;
+  /** Set from the backend's refusal of a renewal until the next renewal. */
+  signInRequired?: boolean | undefined;
   /** Why the former host could not send its outbox. */
   endReason?: string | undefined;
   /** Whether the store from which the state was adopted may still hold a copy. */
@@ -114,14 +117,17 @@ export class Account {
     );
   }
 
-  /** Open the agent of an enrolled account. */
-  async openAgent(state: Store, suspended: boolean): Promise<Agent> {
+  /** Open the agent of an enrolled account. `renewal` returns its option `renew`. */
+  async openAgent(state: Store, suspended: boolean, renewal?: (secretKey: string) => CredentialSource): Promise<Agent> {
     const { relays, pingIdle, settings, randomBytes, timers, crypto } = this.setup.options;
     const { openSocket } = this.setup.environment;
+    const { identity, signInRequired } = this.profile;
+    const secretKey = await this.secretKey();
+    const renew = renewal?.(secretKey);
     return openAgent(
-      this.profile.identity?.credential as string,
+      identity?.credential as string,
       { openStore: async () => state, openSocket, randomBytes: secureRandomBytes },
-      { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey: await this.secretKey() },
+      { relays, pingIdle, settings, randomBytes, timers, crypto, suspended, secretKey, renew, signInRequired },
     );
   }
 
@@ -131,7 +137,10 @@ export class Account {
     const { signOut: before, isSignedIn, identity } = profile;
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
     const signOut = { serial: Math.max(time, before.serial + 1), isErased, reference };
-    if (!isErased) return this.update({ signOut, isSignedIn: false, intent: undefined });
+    if (!isErased) {
+      const expires = profile.signInRequired || (!!identity?.credential && hasPass(identity.credential)) || undefined;
+      return this.update({ signOut: { ...signOut, expires }, isSignedIn: false, intent: undefined });
+    }
     // A call that only repeats the last sign-out reports what that one has discarded.
     const discarded = (discard && countUnsent(records)) || (isSignedIn ? 0 : (before.discarded ?? 0));
     if (discard) return this.replace({ ...NEW, signOut: { ...signOut, discarded } }, new Map());

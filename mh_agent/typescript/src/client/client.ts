@@ -3,8 +3,8 @@
 import { type Body, type DurableOptions, durationOf, keyOf, type SendOptions } from "../agent/content.js";
 import { within } from "../agent/time-limits.js";
 import type { UnsentMessage } from "../agent/unsent.js";
-import { abortable, type Listeners, type WaitOptions } from "../agent/waiting.js";
-import { RoamcastError } from "../errors.js";
+import { abortable, type Listeners, until, type WaitOptions } from "../agent/waiting.js";
+import { RoamcastError, SignInRequired } from "../errors.js";
 import type { MessageKey } from "../wire/frames.js";
 import type { BatchHandler, EventHandler } from "./handlers.js";
 import type { SendRequest, SignOutRequest } from "./protocol.js";
@@ -273,6 +273,15 @@ export class Client {
     this.tab.networkChanged();
   }
 
+  /**
+   * Repeat a failed renewal now, because the user has signed in again. `createAuth` does that by itself.
+   *
+   * The tab that runs the agent calls its own `enrol`, so that function must read the current token at each call.
+   */
+  retryRenewal(): void {
+    this.tab.retryRenewal();
+  }
+
   /** Move to one of `status.stations`. */
   move(station: string): Promise<void> {
     return this.tab.call({ type: "move", station: String(station) });
@@ -334,7 +343,8 @@ export class Client {
    * Send the outbox that a sign-out has left, also one of an earlier run. This does not sign the user in.
    *
    * Return true when the key is erased, and the host is to be revoked. Return false if the user has signed in again, or
-   * after `close`. `createAuth` does all this by itself.
+   * after `close`. Reject with `SignInRequired` if the login has lapsed, because only the user's next sign-in can send the
+   * outbox then. `createAuth` does all this by itself.
    */
   async finishSignOut({
     onStatus,
@@ -342,13 +352,23 @@ export class Client {
   }: WaitOptions & { onStatus?: ((status: OutboxStatus) => void) | undefined } = {}): Promise<boolean> {
     const sender = this.startSender();
     const remove = sender.changes.add(() => onStatus?.(sender.status));
-    return abortable(sender.done, signal).finally(remove);
+    const hasLapsed = () => sender.status.problemCode === "lapsed" || undefined;
+    const lapse = async () => {
+      await until(sender.changes, hasLapsed, signal);
+      throw new SignInRequired(String(sender.status.problem));
+    };
+    return abortable(Promise.race([sender.done, lapse()]), signal).finally(remove);
   }
 
   /** @internal The messages that the sign-out has kept. */
   get left(): OutboxStatus {
     const { pending = 0, failed = 0 } = this.tab.signOut ?? {};
     return this.sender?.status ?? { ...NO_OUTBOX, pending, failed };
+  }
+
+  /** @internal Whether the sign-out has kept a host whose login expires. */
+  get keptExpiringHost(): boolean {
+    return !!this.tab.signOut?.expires;
   }
 
   /** End the client in this tab only, and keep the state. Wait up to `timeout` for a running handler and the outbox. */

@@ -1,9 +1,10 @@
-/** Give an account its key and its credential. */
+/** Give an account its key and its credential, and renew that. */
 
-import { askBackend } from "../agent/backend.js";
-import { readCredential } from "../agent/credential.js";
-import { messageOf, RoamcastError } from "../errors.js";
-import type { Account } from "./account.js";
+import { askBackend, type CredentialSource, textOf } from "../agent/backend.js";
+import { readCredential, renewedPass } from "../agent/credential.js";
+import { throwIfAborted } from "../agent/waiting.js";
+import { messageOf, RoamcastError, SignInRequired } from "../errors.js";
+import type { Account, Identity } from "./account.js";
 import { headerOf } from "./adoption.js";
 import type { Setup } from "./environment.js";
 
@@ -33,4 +34,32 @@ export async function enrol(setup: Setup, account: Account, device: string | nul
     { identity: { ...identity, credential } },
     account.counts.failed ? headerOf(new Map(), owner) : undefined,
   );
+}
+
+/**
+ * Return the callback with which the account's agent renews its login. It saves each new credential, and each refusal.
+ *
+ * Its signal aborts when the agent closes, so a late answer cannot bring back what a sign-out has erased.
+ */
+export function renewalOf(setup: Setup, account: Account, secretKey: string): CredentialSource {
+  return async ({ signal }) => {
+    const { options } = setup;
+    const identity = account.profile.identity as Identity;
+    const { device, publicKey } = identity;
+    const read = (text: string) => readCredential(text, { ...options, secretKey });
+    const { group, name } = read(identity.credential as string);
+    let credential: string;
+    try {
+      credential = await textOf(await options.enrol({ user: options.user, device, publicKey, host: name, signal }));
+    } catch (error) {
+      if (error instanceof SignInRequired && !signal.aborted && !account.profile.signInRequired)
+        await account.update({ signInRequired: true });
+      throw error;
+    }
+    renewedPass(credential, { group, name, publicKey });
+    read(credential); // the next start must be able to open it
+    throwIfAborted(signal);
+    await account.update({ identity: { ...identity, credential }, signInRequired: undefined });
+    return credential;
+  };
 }

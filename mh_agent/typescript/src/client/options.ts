@@ -1,5 +1,6 @@
 /** The options of `createClient` that all platforms share. */
 
+import type { CredentialAnswer } from "../agent/backend.js";
 import { type AgentOptions, settingsOf } from "../agent/open.js";
 import type { AskBackend } from "./revocation.js";
 
@@ -9,6 +10,11 @@ export interface EnrolRequest {
   /** 16 hex digits that identify this user's installation. They are a part of the host's name. */
   device: string;
   publicKey: string;
+  /**
+   * Set only when a login that expires is renewed: the host that the answer must name, also after a new sign-in. The
+   * backend checks that it is one of this user's hosts.
+   */
+  host?: string | undefined;
   /** Aborts when the client no longer waits for the answer. */
   signal: AbortSignal;
 }
@@ -37,8 +43,13 @@ export interface ClientOptions
    * `enrol`, and the other options are ignored.
    */
   user: string;
-  /** Ask the backend to enrol the key, and return the credential as text or a response. A failure is retried. */
-  enrol(request: EnrolRequest): Promise<string | { ok: boolean; status: number; text(): Promise<string> }>;
+  /**
+   * Ask the backend to enrol the key, and return the credential as text or a response. A failure is retried.
+   *
+   * If the login expires, this is called again with the same key for each renewal. Return a response with the status
+   * 401 or 403, or throw `SignInRequired`, if the user must sign in again.
+   */
+  enrol(request: EnrolRequest): Promise<CredentialAnswer>;
   adopt?: Adoption | undefined;
   /** @internal Called before each use of the key. It rejects if the user has signed out. */
   checkLogin?: (() => Promise<LoginFacts>) | undefined;

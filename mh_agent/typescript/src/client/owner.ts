@@ -74,6 +74,10 @@ export class Owner {
         this.supervisor.retry();
         this.supervisor.running?.agent.networkChanged();
         break;
+      case "renew":
+        if (this.supervisor.status.signInRequired) this.supervisor.retry();
+        this.supervisor.running?.agent.retryRenewal();
+        break;
       case "claim":
         if (this.announced && outranks(message, this.announced)) this.supervisor.stop();
         break;

@@ -65,6 +65,8 @@ export interface SignOut {
   /** The numbers of unsent messages that were kept. */
   pending?: number | undefined;
   failed?: number | undefined;
+  /** Whether it has erased nothing, and kept a host whose login expires. */
+  expires?: boolean | undefined;
   reference?: number | undefined;
 }
 
@@ -120,6 +122,7 @@ export function outranks(tab: Claim, { status, isVisible }: Announcement): boole
 export type ToOwner =
   | { type: "hello"; isSender?: boolean }
   | { type: "network" }
+  | { type: "renew" }
   | Claim
   | { type: "call"; term: string; call: Call }
   | { type: "cancel"; id: string };

@@ -19,6 +19,9 @@ import { isSame, type OutboxStatus } from "./snapshots.js";
 
 /** Seconds for which a host whose outbox is empty tries to leave. */
 const LEAVE_TIMEOUT = 5;
+/** The user's token is erased, so a sender cannot renew. */
+const LAPSED =
+  "the login has lapsed; the messages stay on this device until their user signs in again or discards them";
 
 interface Hooks {
   checkRevoked?: AskBackend | undefined;
@@ -158,8 +161,9 @@ export class Sender {
         this.report({ pending, failed: listed.length - pending });
       };
       unsent.changes.add(() => void count().catch(() => {})); // the agent has stopped
-      const follow = ({ state, problem, ended, keyRefused } = agent.status) => {
+      const follow = ({ state, problem, ended, keyRefused, lapsed } = agent.status) => {
         if (agent !== this.agent || state === "off" || state === "attaching") return;
+        if (lapsed && !keyRefused && !ended) return this.report({ problem: LAPSED, problemCode: "lapsed" });
         this.report({ problem, problemCode: keyRefused ? "key-refused" : (ended ?? (problem ? "link" : null)) });
       };
       agent.onStatus(follow);

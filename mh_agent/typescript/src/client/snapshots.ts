@@ -29,7 +29,11 @@ export interface SharedStatus {
   readonly catchingUp: boolean;
   /** What is wrong, for people and for programs. */
   readonly problem: string | null;
-  readonly problemCode: ErrorCode | EndReason | "key-refused" | "handler" | "link" | null;
+  readonly problemCode: ErrorCode | EndReason | "key-refused" | "lapsed" | "handler" | "link" | null;
+  /** Whether the stations refuse the pass of a login that expires. Sends still go to the outbox. */
+  readonly lapsed: boolean;
+  /** True from the backend's refusal of `enrol` until that succeeds. Nothing is erased meanwhile. */
+  readonly signInRequired: boolean;
   /** Whether a handler is registered with `onEvent`. Without one, events wait. */
   readonly saving: boolean;
 }
@@ -67,6 +71,8 @@ export const STARTING: ClientStatus = {
   catchingUp: false,
   problem: null,
   problemCode: null,
+  lapsed: false,
+  signInRequired: false,
   saving: false,
   owner: false,
   discarded: 0,

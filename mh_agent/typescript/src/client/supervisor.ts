@@ -5,11 +5,11 @@ import type { BacklogWatch } from "../agent/backlog-watch.js";
 import { retryDelay, stillRunning, within } from "../agent/time-limits.js";
 import { Timer } from "../agent/timers.js";
 import { abortable, Listeners, throwIfAborted, until } from "../agent/waiting.js";
-import { messageOf, RoamcastError } from "../errors.js";
+import { messageOf, RoamcastError, SignInRequired } from "../errors.js";
 import { Account, isDamaged, isUnreadable } from "./account.js";
 import { adopt, eraseFormer } from "./adoption.js";
 import { Delivery } from "./delivery.js";
-import { enrol } from "./enrolment.js";
+import { enrol, renewalOf } from "./enrolment.js";
 import type { Activity, ErasableStore, Setup } from "./environment.js";
 import type { Handlers } from "./handlers.js";
 import { Operations } from "./operations.js";
@@ -60,6 +60,8 @@ export class Supervisor {
   private failure: RoamcastError | null = null;
   private failures = 0;
   private isEnrolling = false;
+  /** True from the backend's refusal of the first enrolment until that succeeds. */
+  private isEnrolmentRefused = false;
   private isRetryDue = false;
   private readonly retries = new Listeners<void>();
   private readonly stopping = new AbortController();
@@ -84,16 +86,19 @@ export class Supervisor {
   }
 
   get status(): SharedStatus {
-    const base = { ...STARTING, saving: !this.tab.handlers.isEmpty };
-    const { running, failure } = this;
+    const { running, failure, account, isEnrolmentRefused } = this;
+    const signInRequired =
+      running?.agent.status.signInRequired ?? (isEnrolmentRefused || !!account?.profile.signInRequired);
+    const base = { ...STARTING, saving: !this.tab.handlers.isEmpty, signInRequired };
     if (!running) {
       if (failure) return { ...base, state: "failed", problem: failure.message, problemCode: failure.code };
       return { ...base, state: this.isEnrolling ? "enrolling" : "starting" };
     }
-    const { state, name, station, stations, outbox, problem, ended, keyRefused } = running.agent.status;
+    const { state, name, station, stations, outbox, problem, ended, keyRefused, lapsed } = running.agent.status;
     const catchingUp = running.backlog.isCatchingUp;
-    const status = { ...base, state, name, station, stations, outbox, catchingUp, problem };
+    const status = { ...base, state, name, station, stations, outbox, catchingUp, problem, lapsed };
     if (ended || keyRefused) return { ...status, problemCode: ended ?? "key-refused" };
+    if (signInRequired || lapsed) return { ...status, problemCode: signInRequired ? "sign-in" : "lapsed" };
     const handlerProblem = this.tab.handlers.isOverdue ? stillRunning("a handler") : running.delivery.problem;
     if (handlerProblem) return { ...status, problem: handlerProblem, problemCode: "handler" };
     return { ...status, problemCode: problem ? "link" : null };
@@ -249,7 +254,8 @@ export class Supervisor {
     const suspended = this.tab.activity === "background" || signal.aborted;
     const { openChannel } = setup.environment;
     const state = openChannel ? account.agentStore() : withoutSpentKeys(account.agentStore(), () => this.tab.isSending);
-    const agent = await account.openAgent(state, suspended).catch((error) => {
+    const renewal = (secretKey: string) => renewalOf(setup, account, secretKey);
+    const agent = await account.openAgent(state, suspended, renewal).catch((error) => {
       const isLost = isDamaged(error) || (isUnreadable(error) && account.profile.departure?.isRemedy);
       if (!(isInherited && isUntried(account, login) && isLost)) throw error;
       this.revocation = { reason: causeOf(messageOf(error)) };
@@ -264,6 +270,10 @@ export class Supervisor {
     this.report.changed();
     try {
       await enrol(this.tab.setup, account, device, this.stopping.signal);
+      this.isEnrolmentRefused = false;
+    } catch (error) {
+      this.isEnrolmentRefused ||= (error as Error | null)?.cause instanceof SignInRequired;
+      throw error;
     } finally {
       this.isEnrolling = false;
     }

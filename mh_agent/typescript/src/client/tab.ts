@@ -105,6 +105,10 @@ export class Tab implements Candidate {
     this.election?.tellOwner({ type: "network" });
   }
 
+  retryRenewal(): void {
+    this.election?.tellOwner({ type: "renew" });
+  }
+
   async call<T>(request: Request, signal?: AbortSignal): Promise<T> {
     if (this.ended) throw this.ended;
     throwIfAborted(signal);
