@@ -45,6 +45,7 @@ nav:
       - applications/exactly-once.md
       - applications/topics.md
       - applications/backend.md
+      - applications/teams.md
       - applications/sign-in.md
       - applications/web.md
       - applications/android.md

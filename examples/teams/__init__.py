@@ -1,0 +1,1 @@
+"""Users, teams and their current state, as docs/applications/teams.md describes them."""
