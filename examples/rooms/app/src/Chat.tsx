@@ -1,7 +1,7 @@
 import { useEffect, useState } from "react";
 import type { Client } from "roamcast/browser";
 import { useBatches, useObserver, useSaved, useStatus } from "roamcast/react";
-import { auth, checkLogin, type Login } from "./auth";
+import { auth, checkLogin, type SignedIn } from "./auth";
 import { useRoom } from "./navigation";
 import { addNotice } from "./notices";
 import { Room } from "./Room";
@@ -12,9 +12,9 @@ import { loadRefusals, loadRooms, save, updateOf } from "./store";
 const CHECK_MS = 10_000;
 
 /** Everything that a user sees while signed in. */
-export function Chat({ login, client }: { login: Login; client: Client }) {
-  useBatches(client, (events, { signal }) => save(login.id, events, signal));
-  const rooms = useSaved(client, () => loadRooms(login.id));
+export function Chat({ login, client }: { login: SignedIn; client: Client }) {
+  useBatches(client, (events, { signal }) => save(login.dataKey, events, signal));
+  const rooms = useSaved(client, () => loadRooms(login.dataKey));
   useGreeting(client, login);
   useRemoteSignOut(client, login);
 
@@ -24,7 +24,7 @@ export function Chat({ login, client }: { login: Login; client: Client }) {
 }
 
 /** Ask for the list of rooms after each connection. That also tells the backend to send to this device. */
-function useGreeting(client: Client, login: Login) {
+function useGreeting(client: Client, login: SignedIn) {
   const [isAnswered, setAnswered] = useState(false);
   useEffect(() => client.onStatus(({ state }) => state !== "open" && setAnswered(false)), [client]);
   useObserver(client, (event) => {
@@ -34,16 +34,21 @@ function useGreeting(client: Client, login: Login) {
   useAskBackend(client, isAnswered ? null : { type: "rooms", login: login.id });
 }
 
-/** Sign out if the backend has ended the login. A station's refusal is not authenticated, so it is only a reason to ask. */
-function useRemoteSignOut(client: Client, login: Login) {
-  const hasProblem = useStatus(client).problemCode !== null;
+/**
+ * Sign out if the backend has ended the login. A station's refusal is not authenticated, so it is only a reason to ask.
+ *
+ * A session that has only expired is no such reason, because its user signs in again and keeps everything.
+ */
+function useRemoteSignOut(client: Client, login: SignedIn) {
+  const { problemCode } = useStatus(client);
+  const hasProblem = problemCode !== null && problemCode !== "lapsed" && problemCode !== "sign-in";
   useEffect(() => {
     if (!hasProblem) return;
     async function check() {
       const ended = await checkLogin(login.id).catch(() => null); // offline
       if (!ended) return;
       addNotice(ended.reason, login);
-      const refusals = ended.discard ? [] : await loadRefusals(login.id).catch(() => []);
+      const refusals = ended.discard ? [] : await loadRefusals(login.dataKey).catch(() => []);
       if (refusals.length) addNotice("The messages that the server had refused were deleted.", login);
       if (auth.status.login?.id === login.id) await auth.signOut({ discard: ended.discard });
     }

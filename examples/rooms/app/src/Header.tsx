@@ -1,6 +1,8 @@
 import type { ReactNode } from "react";
 import type { Client, ClientStatus } from "roamcast/browser";
-import { useStatus } from "roamcast/react";
+import { useAuth, useStatus } from "roamcast/react";
+import { auth } from "./auth";
+import { SignInAgain } from "./SignInAgain";
 
 interface Props {
   client: Client;
@@ -12,7 +14,8 @@ interface Props {
 /** A screen's title, with the state of the connection. */
 export function Header({ client, title, start, end }: Props) {
   const status = useStatus(client);
-  const needsAttention = status.problemCode !== null && status.problemCode !== "link";
+  const { login, signInRequired } = useAuth(auth);
+  const needsAttention = !signInRequired && status.problemCode !== null && status.problemCode !== "link";
   return (
     <>
       <header>
@@ -25,6 +28,7 @@ export function Header({ client, title, start, end }: Props) {
         </div>
         {end}
       </header>
+      {login && signInRequired && <SignInAgain name={login.name} />}
       {needsAttention && <p className="notice">{status.problem}</p>}
     </>
   );

@@ -1,5 +1,5 @@
 import type { Client, UnsentMessage } from "roamcast/browser";
-import type { Login } from "./auth";
+import type { SignedIn } from "./auth";
 import type { Draft } from "./drafts";
 import { showError } from "./errors";
 import { repeat } from "./requests";
@@ -38,7 +38,7 @@ function Ticks({ isDelivered }: { isDelivered: boolean }) {
 }
 
 interface Props {
-  login: Login;
+  login: SignedIn;
   client: Client;
   message: UnsentMessage;
   refusals: Refusal[] | undefined;
@@ -52,7 +52,7 @@ export function UnsentLine({ login, client, message, refusals, draft }: Props) {
   const failure = refusals?.find((refusal) => refusal.request === key.join("/"))?.reason ?? failureOf(message);
 
   async function discard() {
-    if (await client.dismiss(key)) await deleteRefusal(login.id, key.join("/"));
+    if (await client.dismiss(key)) await deleteRefusal(login.dataKey, key.join("/"));
   }
 
   async function edit() {

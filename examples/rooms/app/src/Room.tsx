@@ -1,7 +1,7 @@
 import { useRef } from "react";
 import type { Client } from "roamcast/browser";
 import { useSaved, useUnsent } from "roamcast/react";
-import type { Login } from "./auth";
+import type { SignedIn } from "./auth";
 import { Composer } from "./Composer";
 import { draftOf } from "./drafts";
 import { showError } from "./errors";
@@ -15,7 +15,7 @@ import { Typing, useTypingNotice } from "./Typing";
 import { useLines } from "./useLines";
 
 interface Props {
-  login: Login;
+  login: SignedIn;
   client: Client;
   room: string;
   /** Undefined while the list of rooms is not known. */
@@ -24,12 +24,12 @@ interface Props {
 
 export function Room({ login, client, room, isMember }: Props) {
   const { lines, showEarlier, onScroll } = useLines(login, client, room, isMember);
-  const refusals = useSaved(client, () => loadRefusals(login.id));
+  const refusals = useSaved(client, () => loadRefusals(login.dataKey));
   const requests = useUnsent(client).filter(({ headers }) => headers.room === room);
   // A saved line replaces its request, and a second try replaces the first.
   const replaced = new Set([...lines.map((line) => line.request), ...requests.map(({ headers }) => headers.repeats)]);
   const unsent = requests.filter(({ key }) => !replaced.has(key.join("/")));
-  const draft = draftOf(login.id, room);
+  const draft = draftOf(login.dataKey, room);
   const noticeTyping = useTypingNotice(client, room);
   const scroller = useRef<HTMLElement>(null);
 

@@ -1,6 +1,6 @@
 import type { Client } from "roamcast/browser";
 import { useSaved, useUnsent } from "roamcast/react";
-import { auth, type Login } from "./auth";
+import { auth, type SignedIn } from "./auth";
 import { Composer } from "./Composer";
 import { DeleteAccount } from "./DeleteAccount";
 import { draftOf, hasDrafts, signOutAndDiscardDrafts } from "./drafts";
@@ -12,7 +12,7 @@ import { request } from "./requests";
 import { loadLines, loadRefusals } from "./store";
 
 interface Props {
-  login: Login;
+  login: SignedIn;
   client: Client;
   rooms: string[] | null | undefined;
 }
@@ -30,7 +30,7 @@ export function RoomList({ login, client, rooms }: Props) {
 
   async function signOut() {
     // Waiting lines outlast a sign-out, and are still sent. Drafts and the backend's refusals do not.
-    const [hasText, refusals] = await Promise.all([hasDrafts(), loadRefusals(login.id)]);
+    const [hasText, refusals] = await Promise.all([hasDrafts(), loadRefusals(login.dataKey)]);
     const warnings = [
       refusals.length && "The server has refused some of your messages. Signing out discards them.",
       hasText && "You have typed text that is not sent. Signing out discards it.",
@@ -64,13 +64,13 @@ export function RoomList({ login, client, rooms }: Props) {
         {rooms === null && <p className="hint">Loading your rooms…</p>}
         {rooms && <DeleteAccount login={login} />}
       </main>
-      <Composer label="Room name" action="Join" draft={draftOf(login.id)} check={checkRoomName} onSubmit={join} />
+      <Composer label="Room name" action="Join" draft={draftOf(login.dataKey)} check={checkRoomName} onSubmit={join} />
     </>
   );
 }
 
-function RoomLink({ login, client, room, unsent }: { login: Login; client: Client; room: string; unsent: number }) {
-  const [last] = useSaved(client, () => loadLines(login.id, room, 1)) ?? [];
+function RoomLink({ login, client, room, unsent }: { login: SignedIn; client: Client; room: string; unsent: number }) {
+  const [last] = useSaved(client, () => loadLines(login.dataKey, room, 1)) ?? [];
   return (
     <button type="button" className="room" onClick={() => show(login.user, room)}>
       <span className="mark" aria-hidden>

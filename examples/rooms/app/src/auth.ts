@@ -10,6 +10,9 @@ export interface Login {
   token: string;
 }
 
+/** A login with the key of its data, which stays the same when the user signs in again after an expired session. */
+export type SignedIn = Login & { dataKey: string };
+
 export const auth = createAuth<Login>({
   enrol: ({ publicKey, signal }, { token }) => post("enrol", { public_key: publicKey }, { token, signal }),
   erase: (login) => Promise.all([erase(login.id), closeNotifications()]),

@@ -116,11 +116,11 @@ function announce() {
 }
 
 // Each tab has its own sessionStorage, which `erase` in another tab cannot reach.
-auth.onStatus(({ state, login }) => {
+auth.onStatus(({ state, login, dataKey }) => {
   if (state === "starting") return;
   let isLost = false;
   for (const key of [...drafts.keys(), ...Object.keys(sessionStorage)]) {
-    if (!key.startsWith(PREFIX) || (login && key.startsWith(`${PREFIX}${login.id}/`))) continue;
+    if (!key.startsWith(PREFIX) || (login && key.startsWith(`${PREFIX}${dataKey}/`))) continue;
     if (OF_A_ROOM.test(key) && (drafts.get(key)?.state.text || sessionStorage.getItem(key))) isLost = true;
     drafts.delete(key);
     sessionStorage.removeItem(key);

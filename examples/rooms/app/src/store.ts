@@ -1,4 +1,4 @@
-/** The device's copy of its rooms and lines, in IndexedDB. Each key starts with the id of a login. */
+/** The device's copy of its rooms and lines, in IndexedDB. Each key starts with the `dataKey` of a login. */
 
 import { type IDBPObjectStore, openDB } from "idb";
 import type { ClientEvent } from "roamcast/browser";

@@ -3,7 +3,7 @@
 import { type UIEvent, useState } from "react";
 import type { Client } from "roamcast/browser";
 import { useSaved } from "roamcast/react";
-import type { Login } from "./auth";
+import type { SignedIn } from "./auth";
 import { useAskBackend } from "./requests";
 import { type Line, loadLines } from "./store";
 
@@ -16,9 +16,9 @@ const NEWEST = { from: Infinity, earlier: PAGE };
  *
  * At the end of the room, these are the newest page. While the user reads further up, no line leaves or moves.
  */
-export function useLines(login: Login, client: Client, room: string, isMember: boolean | undefined) {
+export function useLines(login: SignedIn, client: Client, room: string, isMember: boolean | undefined) {
   const [{ from, earlier }, setRange] = useState(NEWEST);
-  const loaded = useSaved(client, () => loadLines(login.id, room, earlier, from), [from, earlier]);
+  const loaded = useSaved(client, () => loadLines(login.dataKey, room, earlier, from), [from, earlier]);
   const [lines, setLines] = useState<Line[]>([]);
   if (loaded && loaded !== lines) setLines(loaded); // the former lines stay on the screen while more are read
 

@@ -15,9 +15,9 @@ self.addEventListener("fetch", (event) => {
 self.addEventListener("push", (event) => event.waitUntil(notify()));
 
 async function notify() {
-  const { login, client } = await auth.load();
-  if (!login) return;
-  const stopSaving = client.onBatch((events, { signal }) => save(login.id, events, signal));
+  const { dataKey, client } = await auth.load();
+  if (!client) return;
+  const stopSaving = client.onBatch((events, { signal }) => save(dataKey, events, signal));
   await client.sync().finally(stopSaving);
   await self.registration.showNotification("Rooms", { body: "You have new messages.", tag: "new" });
 }
