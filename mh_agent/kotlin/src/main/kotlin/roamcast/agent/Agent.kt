@@ -279,7 +279,26 @@ public class Agent internal constructor(private val driver: Driver) {
     public fun resume(): Unit = driver.post { link.setWanted(true) }
 
     /** Reconnects now, because the device has changed network. This does nothing on a suspended or closed agent. */
-    public fun networkChanged(): Unit = driver.post { core.networkChanged() }
+    public fun networkChanged(): Unit = driver.post {
+        core.networkChanged()
+        driver.renewal.endPause()
+    }
+
+    /**
+     * Extends a login that expires. An open session continues, and a lapsed host attaches again at once.
+     *
+     * The agent takes only the credential's pass, and does not save it. A credential without a pass changes nothing.
+     *
+     * @param credential A newer credential of this host, with or without the secret key.
+     * @throws BadCredentialException If it is for another group, host or key. Nothing has changed then.
+     */
+    public suspend fun renew(credential: Credential) {
+        val login = credential.passFor(driver.renewal.credential)
+        driver.call { driver.renewal.accept(login) }
+    }
+
+    /** As the other [renew], with the text of a credential. */
+    public suspend fun renew(credential: String): Unit = renew(Credential.parse(credential))
 
     /** Tests the link every few seconds for this long, so that a silent station is noticed while you await a reply. */
     public fun expectMessages(duration: Duration) {

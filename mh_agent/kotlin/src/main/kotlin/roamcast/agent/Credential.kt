@@ -2,6 +2,7 @@ package roamcast.agent
 
 import okhttp3.HttpUrl.Companion.toHttpUrlOrNull
 import okhttp3.ResponseBody.Companion.toResponseBody
+import roamcast.wire.EMPTY
 import roamcast.wire.KeyPair
 import roamcast.wire.Station
 import roamcast.wire.decodeKey
@@ -43,6 +44,9 @@ public class Credential private constructor(table: CredentialTable) {
     /** By a station's endpoint, the one to connect to instead. */
     internal val routes: Map<String, String> = readRoutes(table)
 
+    /** The pass of a login that expires; empty if there is none. */
+    internal val login: ByteArray = if ("pass" in table) table.pass("pass") else EMPTY
+
     private val secret: String? = if ("secret" in table) table.key("secret") else null
 
     /** Returns the host's keys. [secretKey] takes precedence over the credential's. Throws [BadCredentialException]. */
@@ -53,6 +57,14 @@ public class Credential private constructor(table: CredentialTable) {
             unusable("it was issued for another key; enrol this device's public key")
         }
         return pair
+    }
+
+    /** Returns the pass, if this renews [current]. Throws [BadCredentialException]. */
+    internal fun passFor(current: Credential): ByteArray = when {
+        group != current.group -> unusable("it is for the group $group, not ${current.group}; open another agent")
+        name != current.name -> unusable("it is for the host $name, not ${current.name}; open another agent")
+        publicKey != current.publicKey -> unusable("it was issued for another key; enrol with this agent's public key")
+        else -> login
     }
 
     override fun toString(): String = "Credential(group=$group, name=$name)"

@@ -27,6 +27,12 @@ internal class CredentialTable private constructor(private val values: TomlTable
 
     fun endpoint(field: String): String = text(field, "of the form tcp://ADDRESS:PORT") { tcpAddressOf(it) != null }
 
+    fun pass(field: String): ByteArray = text(
+        field,
+        "unchanged; fetch the credential again",
+        PASS::matches,
+    ).hexToByteArray()
+
     fun slot(field: String): Int =
         integer(field)?.takeIf { it in 0..SLOT_MAX } ?: wrong(field, "an integer from 0 to $SLOT_MAX")
 
@@ -60,6 +66,7 @@ internal class CredentialTable private constructor(private val values: TomlTable
         private const val CHARS_MAX = 1 shl 20
         private const val REMEDY = "pass the unchanged text of the file from `mss-station hosts enrol`, not its path"
         private val NAME = Regex("[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+        private val PASS = Regex("[0-9a-f]{164}")
         private val LINE = Regex("""\(L([0-9]+)\)$""")
 
         fun parse(text: String): CredentialTable {

@@ -54,9 +54,15 @@ internal class DrainProgress(private val driver: Driver, private val timeout: Lo
         val held = if (confirmation == null) acknowledgements.held else 0
         val cause = when {
             held > 0 -> missing(held)
-            session == null -> "a station" + attachment.problem?.let { " ($it)" }.orEmpty()
+
+            session == null ->
+                "a station" +
+                    (driver.renewal.lapseProblem ?: attachment.problem)?.let { " ($it)" }.orEmpty()
+
             !isFlushed -> "queued messages to be sent"
+
             confirmation == null -> "the backlog"
+
             else -> "the station's confirmation"
         }
         log(if (held > 0) Level.WARNING else Level.INFO, "the drain has ended while it waited for $cause")

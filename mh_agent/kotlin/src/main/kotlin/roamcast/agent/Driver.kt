@@ -31,11 +31,14 @@ internal class Driver(
     val clock: DeviceClock,
     private val store: Store,
     network: Network,
+    credential: Credential,
+    renew: (suspend () -> Credential)?,
 ) {
     private val queue = TaskQueue()
     val receipts = Receipts(core.context.name).apply { noteOutbox(core.host.outbox.size) }
     val effects = Effects(this, network(Executor(::post)))
     val reminders = Reminders(core)
+    val renewal = Renewal(this, credential, renew)
     val status = MutableStateFlow(statusOf(this))
 
     /** Completes once the sockets and the store are released, and every waiting call has been resumed. */
@@ -117,6 +120,7 @@ internal class Driver(
         runTimers()
         nextPoll = NEVER
         calls.forEach { it.advance() }
+        renewal.update()
         val hasChanged = flush()
         calls.removeAll { it.answer() }
         tasks = emptyList()
@@ -165,6 +169,7 @@ internal class Driver(
         isStopped = true
         // Each step must run whatever the earlier ones do, and no step can lose anything that was saved.
         runCatching { effects.close() }
+        runCatching { renewal.close() }
         runCatching { store.close() }
         runCatching { status.value = status.value.closedBy(failure) }
         runCatching { receipts.close() }

@@ -37,6 +37,16 @@ public class BadCredentialException(
     cause: Throwable? = null,
 ) : RoamcastException("bad-credential", message, cause)
 
+/**
+ * Throw this in [Options.renew] if the user must sign in again before the backend issues a credential.
+ *
+ * The agent then reports [Status.signInRequired], and asks only every five to ten minutes. It erases nothing.
+ */
+public class SignInRequiredException(
+    message: String = "the user's session has ended",
+    cause: Throwable? = null,
+) : RoamcastException("sign-in", message, cause)
+
 /** The agent knows no station with this id. */
 public class UnknownStationException(
     message: String,

@@ -15,6 +15,7 @@ internal class LinkDemand(private val driver: Driver) {
 
     fun setWanted(isWanted: Boolean) {
         this.isWanted = isWanted
+        if (isWanted) driver.renewal.endPause()
         update()
     }
 
@@ -22,6 +23,7 @@ internal class LinkDemand(private val driver: Driver) {
         drains++
         update()
         core.reconnectIfDead()
+        driver.renewal.endPause()
     }
 
     fun endDrain() {

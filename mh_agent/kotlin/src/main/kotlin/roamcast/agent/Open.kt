@@ -51,7 +51,7 @@ private class Opening(private val options: Options, private var store: Store?) {
         checkJackson()
         val store = lock().also { store = it }
         val clock = DeviceClock(options.clock)
-        return Driver(loadCore(credential, store, options, clock), clock, store, network)
+        return Driver(loadCore(credential, store, options, clock), clock, store, network, credential, options.renew)
     }
 
     private suspend fun start(driver: Driver): Agent = Agent(driver).also {
@@ -82,7 +82,7 @@ private fun checkJackson() {
 private fun loadCore(credential: Credential, store: Store, options: Options, clock: DeviceClock): Core = try {
     val state = State(store.load(), "${credential.group}/${credential.name}")
     val context = Context(credential.name, settingsOf(options), state, SecureRandom()::nextInt, clock.read())
-    Core(context, Enrolment(credential.stations, credential.last, credential.publicKey))
+    Core(context, Enrolment(credential.stations, credential.last, credential.publicKey, credential.login))
 } catch (error: Exception) {
     throw error as? RoamcastException ?: StateException("the state cannot be opened: $error", error)
 }

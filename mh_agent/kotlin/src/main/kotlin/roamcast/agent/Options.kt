@@ -26,6 +26,10 @@ import kotlin.time.Duration.Companion.seconds
  * @property liveInHand The live messages that may wait to be read. Beyond this, the oldest are dropped.
  * @property liveInHandBytes The same limit for the bytes of their bodies.
  * @property mayTakeOver Whether a new state may replace the one with which the host has attached before.
+ * @property renew For a login that expires: fetches a new credential, as [Agent.renew] takes it. The agent calls it on
+ * `Dispatchers.IO` at half of the login's lifetime and when the host has lapsed, but never while suspended. A failed
+ * call is repeated after a growing pause, and closing cancels a call. Throw [SignInRequiredException] if the user must
+ * sign in again.
  */
 public class Options(
     internal val secretKey: String? = null,
@@ -41,6 +45,7 @@ public class Options(
     public val liveInHand: Int = 1000,
     public val liveInHandBytes: Int = 2 shl 20,
     public val mayTakeOver: Boolean = true,
+    public val renew: (suspend () -> Credential)? = null,
 ) {
     /** The relays that replace those in the credential, or null. */
     public val relays: List<String>? = relays?.let(::relaysOf)

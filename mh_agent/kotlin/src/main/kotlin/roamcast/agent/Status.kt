@@ -27,6 +27,8 @@ import kotlin.time.Duration.Companion.microseconds
  * @property pingIdle The current time between pings on an idle connection.
  * @property epoch The number of the latest attempt to attach.
  * @property incarnation The identity of the state, in hexadecimal.
+ * @property lapsed Whether a station has refused the login since the last session or pass; see [Agent.renew].
+ * @property signInRequired True from a [SignInRequiredException] in [Options.renew] until the next renewal.
  */
 @ConsistentCopyVisibility
 public data class Status internal constructor(
@@ -47,6 +49,8 @@ public data class Status internal constructor(
     val epoch: Long,
     val incarnation: String,
     val parked: Int,
+    val lapsed: Boolean,
+    val signInRequired: Boolean,
 )
 
 /** A station's request to wait: its [reason], the [station] that it waits for, and [since] when, if it says so. */
@@ -82,12 +86,14 @@ internal fun statusOf(driver: Driver): Status = with(driver.core) {
     val liveness = host.liveness
     val roaming = attachment.roaming
     val wait = liveness.waiting?.takeIf { context.now < liveness.waitUntil }
+    val renewal = driver.renewal
     val incoming = host.inbox.live
     Status(
         state = linkStateOf(attachment.phase),
         station = if (context.connection == 0) null else roaming.nameOf(attachment.station),
         stations = roaming.stations.map { it.id },
-        problem = attachment.problem ?: badFrame ?: session?.problem ?: blockedProblem,
+        problem = renewal.lapseProblem ?: attachment.problem ?: badFrame ?: session?.problem ?: blockedProblem
+            ?: renewal.problem,
         keyRefused = attachment.isKeyRefused || end?.reason == EndReason.REVOKED,
         ended = end?.reason,
         failure = null,
@@ -101,6 +107,8 @@ internal fun statusOf(driver: Driver): Status = with(driver.core) {
         epoch = attachment.epoch,
         incarnation = host.identity.incarnation32.toString(16).padStart(8, '0'),
         parked = acknowledgements.parking.events.size,
+        lapsed = attachment.lapse != null,
+        signInRequired = renewal.isSignInRequired,
     )
 }
 

@@ -1,5 +1,6 @@
 package roamcast.core
 
+import roamcast.wire.EMPTY
 import roamcast.wire.Hello
 import roamcast.wire.LinkOptions
 import roamcast.wire.Station
@@ -50,6 +51,12 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
     /** Whether a handshake has been refused for this host's key since the last session. */
     var isKeyRefused = false
         private set
+
+    /** The pass for HELLO. */
+    var login = EMPTY
+
+    /** A station's reason for refusing that pass, if one has done so since the last session. */
+    var lapse: String? = null
 
     /** The options of the current connection. */
     var options: LinkOptions? = null
@@ -225,6 +232,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
         problem = null
         versionProblem = null
         isKeyRefused = false
+        lapse = null
         roaming.attached(station)
         roaming.update(stations)
         closeUnused()
@@ -355,6 +363,7 @@ internal class Attachment(private val host: Host, stations: List<Station>, enrol
             proof = host.identity.proof,
             unchangedFrom = if (token != null) host.outbox.lastChange + 1 else 0,
             sentTo = host.outbox.sentToForHello(),
+            login = login,
         )
         context.send(hello)
     }

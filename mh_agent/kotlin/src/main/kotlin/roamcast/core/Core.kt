@@ -4,6 +4,7 @@ import roamcast.agent.AgentEndedException
 import roamcast.agent.EndReason
 import roamcast.wire.Ask
 import roamcast.wire.DownFrame
+import roamcast.wire.EMPTY
 import roamcast.wire.Fragment
 import roamcast.wire.JOINED_AT
 import roamcast.wire.LIVE_BYTES_MAX
@@ -30,8 +31,13 @@ private const val RECOVERING = "a station is lost; another one is recovering thi
 /** The start of the reason for losing a connection on which an invalid frame has arrived. */
 internal const val BAD_FRAME = "bad frame"
 
-/** [last] is the slot of the station that enrolled the host. */
-internal class Enrolment(val stations: List<Station>, val last: Int, val publicKey: String)
+/** [last] is the slot of the station that enrolled the host, and [login] is the credential's pass. */
+internal class Enrolment(
+    val stations: List<Station>,
+    val last: Int,
+    val publicKey: String,
+    val login: ByteArray = EMPTY,
+)
 
 /**
  * The protocol of one host, without input or output (docs/internals/host-link.md). It is not thread-safe.
@@ -78,6 +84,7 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
     private var liveMessages = 0L
 
     init {
+        attachment.login = enrolment.login
         context.state.cell("exclusion", save = { exclusion?.saved }) {
             exclusion = nullable {
                 fields("reason", "text", "key") { Exclusion(oneOf(EndReason.entries) { it.code }, text(), text()) }
@@ -152,6 +159,13 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         attachment.abandonHandshakes()
         attachment.roaming.forgetFailures()
         attachment.startRound()
+    }
+
+    /** Uses a new pass. An open session continues with it, and a host without one attaches at once. */
+    fun renewLogin(login: ByteArray) {
+        attachment.login = login
+        attachment.lapse = null
+        session?.ping(login = login) ?: networkChanged()
     }
 
     /** Tests the link, and replaces it within seconds if it is dead, because a drain has begun. */
@@ -373,6 +387,12 @@ internal class Core(val context: Context, private val enrolment: Enrolment) {
         "version" -> finish(EndReason.VERSION, text)
 
         "name" -> finish(EndReason.NAME, text)
+
+        // Another station may accept the pass: this one may not know its signer yet, or its clock may be fast.
+        "lapsed" if session == null -> {
+            attachment.lapse = text
+            attachment.failed("refused: $code: $text")
+        }
 
         else -> {
             closeSession()

@@ -3,6 +3,7 @@ package roamcast.core
 import roamcast.wire.Ack
 import roamcast.wire.Detach
 import roamcast.wire.DownFrame
+import roamcast.wire.EMPTY
 import roamcast.wire.Fragment
 import roamcast.wire.Heard
 import roamcast.wire.Item
@@ -232,9 +233,10 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
         if (liveUplink.isProbeDue(context.now)) probe()
     }
 
-    fun ping(timeout: Long? = null) {
+    /** [login] is a new pass. */
+    fun ping(timeout: Long? = null, login: ByteArray = EMPTY) {
         query = host.listing.due
-        report { epoch, cursor, acked -> Ping(epoch, cursor, acked, query) }
+        report { epoch, cursor, acked -> Ping(epoch, cursor, acked, query, login) }
         liveUplink.pinged(context.now)
         liveness.pinged(outbox.size > 0 || inbox.unacknowledged > 0, timeout)
     }

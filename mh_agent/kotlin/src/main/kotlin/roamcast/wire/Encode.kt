@@ -29,7 +29,7 @@ private fun UpFrame.elements(): List<Any?> = when (this) {
 
     is Data -> listOf(3, epoch, number, cursor, to, body) + trimmed(plain(properties), lifetime, arrival)
 
-    is Ping -> listOf(4, epoch, cursor) + trimmed(acked, query)
+    is Ping -> listOf(4, epoch, cursor) + trimmed(acked, query, login)
 
     is Detach -> listOf(5, epoch)
 
@@ -57,7 +57,7 @@ private fun Hello.requiredElements(): List<Any?> =
         listOf(epoch, last, lastEpoch, cursor, firstUnacked, pingS)
 
 private fun Hello.optionalElements(): List<Any?> {
-    val added = trimmed(proof, unchangedFrom, sentTo)
+    val added = trimmed(proof, unchangedFrom, sentTo, login)
     val vectors = token?.run { listOf(acked, given, past) }
     return trimmed(vectors, if (retained.first > 0 || added.isNotEmpty()) retained.toList() else null) + added
 }

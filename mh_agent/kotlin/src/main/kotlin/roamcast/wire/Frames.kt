@@ -114,6 +114,7 @@ internal data class Hello(
     val proof: ByteArray = EMPTY,
     val unchangedFrom: Long = 0,
     val sentTo: Vector = emptyList(),
+    val login: ByteArray = EMPTY,
 ) : UpFrame
 
 internal data class Data(
@@ -154,8 +155,13 @@ internal data class LiveData(
 
 internal data class Ack(val epoch: Long, val cursor: Long, val acked: Vector = emptyList()) : UpFrame
 
-internal data class Ping(val epoch: Long, val cursor: Long, val acked: Vector = emptyList(), val query: Long = 0) :
-    UpFrame
+internal data class Ping(
+    val epoch: Long,
+    val cursor: Long,
+    val acked: Vector = emptyList(),
+    val query: Long = 0,
+    val login: ByteArray = EMPTY,
+) : UpFrame
 
 internal data class Detach(val epoch: Long) : UpFrame
 

@@ -49,9 +49,14 @@ internal class AgentRig(scope: CoroutineScope) : CoroutineScope by scope {
     val station = ScriptedStation(clock)
     val store = ScriptedStore()
 
-    suspend fun open(suspended: Boolean = false, outboxEntries: Int = 1000): Agent {
-        val options = Options(clock = clock, suspended = suspended, outboxEntries = outboxEntries)
-        return openOn(store, ADA, options, station::network).also(agents::add)
+    suspend fun open(
+        suspended: Boolean = false,
+        outboxEntries: Int = 1000,
+        credential: Credential = ADA,
+        renew: (suspend () -> Credential)? = null,
+    ): Agent {
+        val options = Options(clock = clock, suspended = suspended, outboxEntries = outboxEntries, renew = renew)
+        return openOn(store, credential, options, station::network).also(agents::add)
     }
 
     suspend fun attached(): Agent = open().also { it.reaches(LinkState.OPEN) }
@@ -74,7 +79,8 @@ internal class AgentRig(scope: CoroutineScope) : CoroutineScope by scope {
     }
 
     companion object {
-        val ADA = Credential.parse(credentialOf("ada"))
+        val ADA_TEXT = credentialOf("ada")
+        val ADA = Credential.parse(ADA_TEXT)
 
         /** Returns a credential for an agent that is suspended or has a scripted station, and so never dials. */
         fun credentialOf(name: String): String = generateKeys().run {

@@ -15,6 +15,7 @@ import roamcast.wire.LiveMsg
 import roamcast.wire.Msg
 import roamcast.wire.Ping
 import roamcast.wire.Pong
+import roamcast.wire.Refused
 import roamcast.wire.Station
 import roamcast.wire.Uack
 import roamcast.wire.UpFrame
@@ -46,6 +47,10 @@ internal class ScriptedStation(private val nanos: () -> Long) {
     /** The messages that a PONG reports as waiting, because the window has no room for them. */
     @Volatile
     var withheld = 0
+
+    /** If set, a HELLO with another pass is refused. */
+    @Volatile
+    var requiredPass: ByteArray? = null
 
     /** Replaces the next WELCOME. */
     @Volatile
@@ -102,6 +107,8 @@ internal class ScriptedStation(private val nanos: () -> Long) {
         frames.add(frame)
         if (isSilent || (frame !is Hello && connection !== session)) return
         when (frame) {
+            is Hello if requiredPass?.contentEquals(frame.login) == false -> connection.send(Refused("lapsed", "ended"))
+
             is Hello -> nextAnswer.also { nextAnswer = null }?.let { connection.send(it(frame)) }
                 ?: welcome(connection, frame)
 

@@ -2,6 +2,7 @@
 
 package roamcast.conformance
 
+import kotlinx.coroutines.CompletableDeferred
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
@@ -14,18 +15,21 @@ import kotlinx.coroutines.runBlocking
 import org.json.JSONObject
 import roamcast.agent.Agent
 import roamcast.agent.AgentEndedException
+import roamcast.agent.Credential
 import roamcast.agent.Event
 import roamcast.agent.LinkState
 import roamcast.agent.Options
 import roamcast.agent.Receipt
 import roamcast.agent.RoamcastException
 import roamcast.agent.Route
+import roamcast.agent.SignInRequiredException
 import roamcast.agent.generateKeys
 import java.io.File
 import java.util.Base64
 import kotlin.time.Duration.Companion.seconds
 
-private const val FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts suspend topics"
+private const val FEATURES =
+    "drain hold idempotency keys listing live lock logins ping-idle presence receipts suspend topics"
 
 /** The arguments are `[direct|relay] STATE`. */
 fun main(arguments: Array<String>) = runBlocking {
@@ -46,6 +50,9 @@ private class Adapter(private val state: File, private val route: Route, private
     private val events = ArrayList<Event>()
     private val receipts = HashMap<Int, Receipt>()
     private var held: Job? = null
+
+    @Volatile
+    private var fetched = CompletableDeferred<JSONObject>()
 
     suspend fun answer(command: JSONObject) {
         val id = "id" to command["id"]
@@ -80,6 +87,8 @@ private class Adapter(private val state: File, private val route: Route, private
             "suspend" -> agent.suspend()
             "resume" -> agent.resume()
             "network_changed" -> agent.networkChanged()
+            "renew" -> agent.renew(command.getString("credential"))
+            "fetched" -> fetched.complete(command)
             "close" -> agent.close()
             else -> error("unknown command $name")
         }
@@ -87,7 +96,8 @@ private class Adapter(private val state: File, private val route: Route, private
 
     private suspend fun open(command: JSONObject) {
         val pingIdle = command.duration("ping_idle") ?: Options().pingIdle
-        val options = Options(secretKey = command.text("secret_key"), route = route, pingIdle = pingIdle)
+        val renew = ::fetch.takeIf { command.optBoolean("renew") }
+        val options = Options(secretKey = command.text("secret_key"), route = route, pingIdle = pingIdle, renew = renew)
         agent = Agent.open(command.getString("credential"), state, options)
         if (command.text("acknowledge") == "drain") return
         scope.launch {
@@ -97,6 +107,17 @@ private class Adapter(private val state: File, private val route: Route, private
                 val code = if (error is AgentEndedException) error.reason.code else error.code
                 say("ended", mapOf("code" to code, "text" to error.stackTraceToString()))
             }
+        }
+    }
+
+    private suspend fun fetch(): Credential {
+        val next = CompletableDeferred<JSONObject>().also { fetched = it }
+        say("fetch", emptyMap())
+        val answer = next.await()
+        return when (val failure = answer.text("failure")) {
+            null -> Credential.parse(answer.getString("credential"))
+            "sign-in" -> throw SignInRequiredException()
+            else -> error(failure)
         }
     }
 
@@ -130,6 +151,7 @@ private class Adapter(private val state: File, private val route: Route, private
         if (command.has("key")) agent.receipt(command.messageKey()) else receipts.getValue(command.getInt("of"))
 
     private fun status(): Fields = with(agent.status.value) {
-        mapOf("station" to station.takeIf { state == LinkState.OPEN }, "problem" to problem)
+        mapOf("station" to station.takeIf { state == LinkState.OPEN }, "problem" to problem) +
+            mapOf("lapsed" to lapsed, "sign_in_required" to signInRequired)
     }
 }
