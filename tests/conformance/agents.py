@@ -19,8 +19,8 @@ from tests.typescript import built
 
 ADAPTERS = Path(__file__).with_name("adapters")
 FEATURES = {
-    *("drain", "hold", "idempotency", "keys", "listing", "live", "lock", "ping-idle", "presence", "receipts"),
-    *("suspend", "topics"),
+    *("drain", "hold", "idempotency", "keys", "listing", "live", "lock", "logins", "ping-idle", "presence"),
+    *("receipts", "suspend", "topics"),
 }
 """The optional parts of an agent's interface. The host link has none.
 

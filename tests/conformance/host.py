@@ -52,6 +52,7 @@ class Host:
         self.timeout_s = TIMEOUT_S
         self.lines: list[Json] = []
         self.answers: dict[int, Json] = {}
+        self._fetches_answered = 0
         self._ids = itertools.count(1)
         self._arrived = threading.Condition()
         state.mkdir(exist_ok=True)
@@ -133,6 +134,19 @@ class Host:
         wanted = events if through is None else events[: events.index(through) + 1]
         return [self.ask("ack", event=event["event"]) for event in wanted]
 
+    def fetched(self, **answer: str) -> None:
+        """Wait for the next call of the `renew` callback, and end it with a `credential` or a `failure`."""
+        self.wait(lambda: self.is_fetching, "a call of the renew callback")
+        self._fetches_answered += 1
+        self.call("fetched", **answer)
+
+    @property
+    def is_fetching(self) -> bool:
+        """Whether a call of the `renew` callback waits for its answer."""
+        waiting = len(self.printed("fetch")) - self._fetches_answered
+        assert waiting <= 1, "the agent must make one call of the renew callback at a time"
+        return waiting == 1
+
     def close(self) -> None:
         self.call("close")
         self.kill()
@@ -155,6 +169,10 @@ class Host:
     @property
     def station(self) -> str | None:
         return self.call("status")["station"]
+
+    def shows(self, **wanted: Any) -> Json:
+        """Wait for a status with these values, and return it."""
+        return self.wait(lambda: wanted.items() <= (now := self.call("status")).items() and now, f"the status {wanted}")
 
     def receipt(self, sent: Json) -> Json:
         return self.call("receipt", of=sent["id"])

@@ -6,10 +6,11 @@ import sys
 import threading
 from contextlib import suppress
 from pathlib import Path
+from queue import SimpleQueue
 
 from roamcast import mh_agent
 
-FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts suspend topics"
+FEATURES = "drain hold idempotency keys listing live lock logins ping-idle presence receipts suspend topics"
 KINDS = {"Discontinuity": "discontinuity", "StateLost": "state-lost"}
 CODES = {
     mh_agent.MessageTooLarge: "message-too-large",
@@ -42,6 +43,7 @@ class Adapter:
     def __init__(self, via, directory):
         self.via, self.state = via, Path(directory) / "state"
         self.events, self.receipts = [], {}
+        self.fetched = SimpleQueue()
         self.may_read = threading.Event()
         self.may_read.set()
 
@@ -72,10 +74,15 @@ class Adapter:
             case "open":
                 credential, secret = fields["credential"], fields.get("secret_key")
                 options = {"state": self.state, "via": self.via, "acknowledge": "manual", "secret_key": secret}
+                options["renew"] = self.fetch_credential if fields.get("renew") else None
                 self.agent = mh_agent.Agent(credential.encode(), ping_idle=fields.get("ping_idle"), **options)
                 if fields["acknowledge"] == "drain":
                     return None
                 return threading.Thread(target=self.read, args=[fields["acknowledge"]], daemon=True).start()
+            case "renew":
+                return self.agent.renew(fields["credential"].encode())
+            case "fetched":
+                return self.fetched.put(fields)
             case "send":
                 return self.agent.send(fields.pop("to"), **fields)
             case "reply":
@@ -90,7 +97,7 @@ class Adapter:
                 status = self.agent.status
                 return {
                     "station": status["station"] if status["state"] == "open" else None,
-                    "problem": status["problem"],
+                    **{key: status[key] for key in ("problem", "lapsed", "sign_in_required")},
                 }
             case "receipt":
                 receipt = self.receipts[fields["of"]] if "of" in fields else self.agent.receipt(key_of(fields["key"]))
@@ -109,6 +116,16 @@ class Adapter:
             self.show(event)
             event.ack()
         say("done", id=id, complete=drain.complete)
+
+    def fetch_credential(self):
+        say("fetch")
+        match self.fetched.get():
+            case {"failure": "sign-in"}:
+                raise mh_agent.SignInRequired
+            case {"failure": failure}:
+                raise OSError(failure)
+            case answer:
+                return answer["credential"].encode()
 
     def show(self, event):
         self.events.append(event)

@@ -1,5 +1,6 @@
 // The adapter of the TypeScript agent, for any platform. typescript_node.mjs and typescript_tab.html start it.
-const FEATURES = "drain hold idempotency keys listing live lock ping-idle presence receipts relay suspend topics";
+const FEATURES =
+  "drain hold idempotency keys listing live lock logins ping-idle presence receipts relay suspend topics";
 
 const bytesOf = (base64) => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
 const base64Of = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
@@ -11,7 +12,7 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
   const say = (type, fields) => print(JSON.stringify({ ...fields, type }));
   const events = [];
   const receipts = new Map();
-  let agent, held, release;
+  let agent, held, release, fetched;
 
   async function read(acknowledge, source = agent) {
     for await (const event of source) {
@@ -31,6 +32,15 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     }
   }
 
+  async function fetchCredential() {
+    const { credential, failure } = await new Promise((resolve) => {
+      fetched = resolve;
+      say("fetch", {});
+    });
+    if (failure) throw failure === "sign-in" ? new roamcast.SignInRequired() : new Error(failure);
+    return credential;
+  }
+
   async function sent(id, sending) {
     const receipt = await sending;
     receipts.set(id, receipt);
@@ -42,8 +52,9 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
       const { publicKey, secretKey } = roamcast.generateKeys();
       return { public: publicKey, secret: secretKey };
     },
-    async open({ credential, secret_key: secretKey, ping_idle: pingIdle, acknowledge }) {
-      agent = await roamcast.open(credential, { state, secretKey, pingIdle, acknowledge: "manual" });
+    async open({ credential, secret_key: secretKey, ping_idle: pingIdle, acknowledge, renew: renews }) {
+      const renew = renews ? fetchCredential : undefined;
+      agent = await roamcast.open(credential, { state, secretKey, pingIdle, renew, acknowledge: "manual" });
       if (acknowledge === "drain") return;
       read(acknowledge).catch((error) => say("ended", { code: error.reason ?? error.code, text: error.message }));
     },
@@ -63,8 +74,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     },
     receipts: () => ({ receipts: agent.receipts().map(({ key, state }) => ({ key: keyText(key), state })) }),
     status() {
-      const { state, station, problem } = agent.status;
-      return { station: state === "open" ? station : null, problem };
+      const { state, station, problem, lapsed, signInRequired } = agent.status;
+      return { station: state === "open" ? station : null, problem, lapsed, sign_in_required: signInRequired };
     },
     async drain({ timeout }) {
       const drain = agent.drain({ timeout });
@@ -76,6 +87,8 @@ export function adapt(roamcast, state, print, moreFeatures = []) {
     suspend: () => agent.suspend(),
     resume: () => agent.resume(),
     network_changed: () => agent.networkChanged(),
+    renew: ({ credential }) => agent.renew(credential),
+    fetched: (answer) => fetched(answer),
     close: () => agent.close(),
   };
 
