@@ -1,6 +1,7 @@
 """Rooms and their lines. Each function runs in its caller's transaction, which also holds the messages that it sends.
 
-A transaction locks the account first, and then at most one room, so there is no deadlock.
+The locks follow docs/applications/teams.md, with rooms as the teams. A transaction locks the account first, and then
+its rooms in the order of their names. It reads a room's members and lines only after it has locked the room.
 """
 
 import json
@@ -64,6 +65,13 @@ def encode(event: object) -> bytes:
     return json.dumps(event, ensure_ascii=False).encode()
 
 
+def account_of(db: Connection[Any], host: str) -> str | None:
+    """Lock and return the account of a host. The stations vouch for the sender, so a request cannot claim another."""
+    query = "SELECT id FROM chat.accounts WHERE id = (SELECT account FROM chat.devices WHERE host = %s) FOR UPDATE"
+    found = db.execute(query, [host]).fetchone()
+    return found[0] if found else None
+
+
 def admit(db: Connection[Any], account: str, time: datetime) -> None:
     """Count a request that was made at `time`, however late it is handled. Raises Refused if there are too many."""
     query = """
@@ -101,10 +109,10 @@ def say(request: Request, room: str, text: str) -> None:
 
 def mark_delivered(db: Connection[Any], host: str, room: str, ids: list[int]) -> None:
     """Note that a device has these lines, and send the new ticks to their authors, without naming the device."""
+    lock(db, room)
     query = "SELECT account FROM chat.members JOIN chat.devices USING (account) WHERE room = %s AND host = %s"
     if (member := db.execute(query, [room, host]).fetchone()) is None:
         return  # its user has left the room, or has deleted the account
-    lock(db, room)
     # Only the deletion of its author can have locked a line, and waiting for that could end in a deadlock.
     query = """
         WITH marked AS (
@@ -170,6 +178,28 @@ def leave(request: Request, room: str) -> None:
 def send_rooms(request: Request, hosts: list[str]) -> None:
     """Send the list of the account's rooms."""
     request.answer(hosts, {"type": "rooms", "rooms": rooms_of(request.db, request.account)})
+
+
+def start_sending(db: Connection[Any], account: str, host: str, joining: str | None = None) -> bool:
+    """Send to a signed-in device from now on, and return whether it was left out until now. The account is locked.
+
+    Its copy may be outdated, so it forgets its lines, and asks for each room's history again. The caller sends the list
+    of rooms. `joining` is a further room that the caller is going to lock.
+    """
+    query = """
+        UPDATE chat.devices SET is_reachable = true, retry_at = NULL
+        WHERE host = %s AND NOT is_reachable AND token_hash NOTNULL"""
+    if not db.execute(query, [host]).rowcount:
+        return False
+    query = "SELECT FROM chat.rooms WHERE name = ANY (%s) ORDER BY name FOR NO KEY UPDATE"
+    db.execute(query, [[*rooms_of(db, account), joining]])
+    send(db, encode({"type": "forget", "room": None}), to=host)
+    return True
+
+
+def restore_rooms(db: Connection[Any], account: str, host: str) -> None:
+    """Send the list of rooms to a device that has not asked for it."""
+    send(db, encode({"type": "rooms", "rooms": rooms_of(db, account)}), to=host)
 
 
 def erase_next_author(db: Connection[Any]) -> None:

@@ -51,6 +51,8 @@ def run_janitor(stopped: threading.Event) -> None:
         try:
             with psycopg.connect(os.environ["ROAMCAST_DATABASE"], autocommit=True) as db:
                 attempts.forget_old(db)
+                while pause_next_device(db) or retry_next_device(db):
+                    pass
                 drop_absent_devices(db)
                 with db.transaction():  # one room a second, so that deleting an account causes no burst
                     chat.erase_next_author(db)
@@ -79,14 +81,38 @@ def end_next_host(db: psycopg.Connection[Any]) -> bool:
     return True
 
 
+def pause_next_device(db: psycopg.Connection[Any]) -> bool:
+    """Stop sending to one device whose messages have failed. Return whether there was one."""
+    with db.transaction():
+        if (found := db.execute("SELECT host FROM chat.failures ORDER BY id LIMIT 1").fetchone()) is None:
+            return False
+        chat.account_of(db, found[0])
+        # A host that has left or expired waits for its next request, unless it has made one since the failed message.
+        # A full backlog is tried once a minute, which ends when the device has read it or has expired.
+        query = """
+            WITH taken AS (DELETE FROM chat.failures WHERE host = %(host)s RETURNING *)
+            UPDATE chat.devices SET is_reachable = false, retry_at = CASE
+                WHEN seen_at > (SELECT max(sent_at) FROM taken) THEN now()
+                WHEN (SELECT bool_or(is_temporary) FROM taken) THEN now() + interval '1 minute' END
+            WHERE host = %(host)s AND is_reachable"""
+        db.execute(query, {"host": found[0]})
+    return True
+
+
+def retry_next_device(db: psycopg.Connection[Any]) -> bool:
+    """Send to one paused device again, if that is due. Return whether there was one."""
+    with db.transaction():
+        if (found := db.execute("SELECT host FROM chat.devices WHERE retry_at <= now() LIMIT 1").fetchone()) is None:
+            return False
+        host = found[0]
+        if (account := chat.account_of(db, host)) and chat.start_sending(db, account, host):
+            chat.restore_rooms(db, account, host)
+        db.execute("UPDATE chat.devices SET retry_at = NULL WHERE host = %s", [host])
+    return True
+
+
 def drop_absent_devices(db: psycopg.Connection[Any]) -> None:
-    """Stop sending to the devices that have gone without a sign-out, and later forget them."""
-    # The stations refuse messages for a host that has left, has expired, or has too much to read. If the device comes
-    # back, its next request undoes this.
-    db.execute("""
-        UPDATE chat.devices SET is_reachable = false FROM roamcast.outbox
-        WHERE is_reachable AND recipient = host AND state = 'refused' AND created_at > seen_at
-            AND done_at > now() - interval '10 seconds'""")
+    """Sign out the devices that have gone without doing so, and later forget them."""
     sign_out(db, "This device was signed out after 180 days without use.", "seen_at < now() - interval '180 days'")
     db.execute("""
         DELETE FROM chat.devices WHERE token_hash ISNULL AND due ISNULL AND seen_at < now() - interval '31 days'

@@ -33,8 +33,38 @@ CREATE TABLE IF NOT EXISTS chat.devices (
     due text CHECK (due IN ('revoke', 'erase'))  -- what the janitor has yet to do with the host
 );
 ALTER TABLE chat.devices ADD COLUMN IF NOT EXISTS reason text;  -- why it was signed out, in words for its user
+-- When to try again to reach a device whose messages have failed; see hosts.py.
+ALTER TABLE chat.devices ADD COLUMN IF NOT EXISTS retry_at timestamptz;
+CREATE INDEX IF NOT EXISTS devices_retry_at ON chat.devices (retry_at) WHERE retry_at IS NOT NULL;
 CREATE INDEX IF NOT EXISTS devices_account ON chat.devices (account);
 CREATE INDEX IF NOT EXISTS devices_due ON chat.devices (due) WHERE due IS NOT NULL;
+
+-- The outbox rows that have failed. The trigger runs in the bridge's transaction, so the janitor misses none.
+CREATE TABLE IF NOT EXISTS chat.failures (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    host text NOT NULL,
+    sent_at timestamptz NOT NULL,
+    is_temporary boolean NOT NULL,  -- false if the host has left or expired
+    UNIQUE (host, id)
+);
+
+CREATE OR REPLACE FUNCTION chat.note_failure() RETURNS trigger LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    INSERT INTO chat.failures (host, sent_at, is_temporary) VALUES (
+        NEW.recipient, NEW.created_at, NEW.state <> 'refused' OR coalesce(NEW.reason, '') ~ 'over quota|queue is full');
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION chat.note_failure() FROM PUBLIC;
+
+-- Replacing the trigger would lock the outbox at every start.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgname = 'report_to_chat') THEN
+        CREATE TRIGGER report_to_chat AFTER UPDATE OF state ON roamcast.outbox FOR EACH ROW
+        WHEN (NEW.state <> OLD.state AND NEW.state IN ('refused', 'lost', 'unknown') AND NEW.recipient IS NOT NULL)
+        EXECUTE FUNCTION chat.note_failure();
+    END IF;
+END $$;
 
 CREATE TABLE IF NOT EXISTS chat.rooms (name text PRIMARY KEY);
 

@@ -14,16 +14,22 @@ from roamcast.mss_station.backend.bridge import InboxRow, OutcomeRow, Worker, se
 
 def handle(db: Connection[Any], row: InboxRow) -> None:
     """Handle one request. Its writes and its answers commit together, so it takes effect exactly once."""
-    account = account_of(db, row.sender) if row.kind in ("message", "live") else None
+    if row.kind in ("state_lost", "discontinuity"):  # after a restore, the devices have lines that the database lacks
+        db.execute("""
+            INSERT INTO chat.failures (host, sent_at, is_temporary)
+            SELECT host, '-infinity', true FROM chat.devices WHERE is_reachable""")
+    account = chat.account_of(db, row.sender) if row.kind in ("message", "live") else None
     if account is None:
         return
     [(time,)] = db.execute("SELECT coalesce(time, received_at) FROM roamcast.inbox WHERE id = %s", [row.id])
     request = chat.Request(db, account, row.sender, row.key, time)
     room, before = row.headers.get("room", ""), row.headers.get("before", "")
+    kind, needs_rooms = row.headers.get("type"), False
     try:
         chat.admit(db, account, request.time)
-        mark_reachable(request, row.headers.get("login"))
-        match row.headers.get("type"):
+        mark_seen(request, row.headers.get("login"))
+        needs_rooms = chat.start_sending(db, account, row.sender, chat.room_name_of(room) if kind == "join" else None)
+        match kind:
             case "say":
                 chat.say(request, room, row.body.decode(errors="replace"))
             case "typing":
@@ -38,10 +44,13 @@ def handle(db: Connection[Any], row: InboxRow) -> None:
                 chat.history(request, room, int(before[:18]) if before.isdecimal() else None)
             case _:
                 raise chat.Refused("The server does not know this kind of request.")
+        needs_rooms &= kind not in ("join", "leave", "rooms")  # these have sent the list
     except chat.Refused as refusal:
         # This is not sent as a reply, which would take the request and its text off the device's list.
         if row.key:
             send(db, chat.encode({"type": "refused", "request": row.key, "reason": str(refusal)}), to=row.sender)
+    if needs_rooms:
+        chat.restore_rooms(db, account, row.sender)
 
 
 def handle_outcome(db: Connection[Any], row: OutcomeRow) -> None:
@@ -51,24 +60,12 @@ def handle_outcome(db: Connection[Any], row: OutcomeRow) -> None:
         chat.mark_delivered(db, row.recipient, event["room"], [line["id"] for line in event["lines"]])
 
 
-def account_of(db: Connection[Any], host: str) -> str | None:
-    """Lock and return the account of a host. The stations vouch for the sender, so a request cannot claim another."""
-    query = "SELECT id FROM chat.accounts WHERE id = (SELECT account FROM chat.devices WHERE host = %s) FOR UPDATE"
-    found = db.execute(query, [host]).fetchone()
-    return found[0] if found else None
-
-
-def mark_reachable(request: chat.Request, login: str | None) -> None:
-    """Send to this device from now on. If it was left out until now, its copies of lines may be outdated."""
-    db, host = request.db, request.host
-    # A login that has taken over the host of an earlier one is in use too.
+def mark_seen(request: chat.Request, login: str | None) -> None:
+    """Note that this device is in use. So is a login that has taken over its host."""
     query = (
         "UPDATE chat.devices SET seen_at = now() WHERE account = %s AND (host = %s OR id = %s) AND token_hash NOTNULL"
     )
-    db.execute(query, [request.account, host, login])
-    query = "UPDATE chat.devices SET is_reachable = true WHERE host = %s AND NOT is_reachable AND token_hash NOTNULL"
-    if db.execute(query, [host]).rowcount:
-        send(db, chat.encode({"type": "forget", "room": None}), to=host)
+    request.db.execute(query, [request.account, request.host, login])
 
 
 if __name__ == "__main__":
