@@ -130,7 +130,7 @@ def test_the_option_must_be_a_function(make_agent):
     with pytest.raises(TypeError, match="renew must be a function"):
         make_agent(renew="ada.toml")
     with pytest.raises(TypeError, match="use AsyncAgent"):
-        make_agent(renew=asyncio.sleep)
+        make_agent(renew=asyncio.Event().wait)
 
 
 @pytest.mark.usefixtures("long_pauses")
