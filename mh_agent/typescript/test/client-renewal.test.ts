@@ -5,7 +5,7 @@ import { type TestContext, test } from "node:test";
 import { type AuthOptions, type Client, type EnrolRequest, SignInRequired } from "../src/index.js";
 import { OPTIONS } from "./client-station.js";
 import { Origin, textOf } from "./client-tabs.js";
-import { passOf, withLongPauses, withPass } from "./passes.js";
+import { CACHED_CRYPTO, passOf, withLongPauses, withPass } from "./passes.js";
 
 const LIFETIME = 100;
 const ADA = { user: "ada", id: "ada-1", token: "first" };
@@ -21,6 +21,7 @@ function scene(t: TestContext) {
   const backend = { token: "first", edit: (credential: string) => credential, gate: Promise.resolve() };
   const [requests, erased, revoked] = [[] as EnrolRequest[], [] as string[], [] as string[]];
   const options = {
+    crypto: CACHED_CRYPTO,
     randomBytes: (size) => (size === 4 ? withLongPauses(size) : (OPTIONS.randomBytes?.(size) as Uint8Array)),
     enrol: async (request, { token } = ADA) => {
       requests.push(request);

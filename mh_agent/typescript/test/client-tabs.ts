@@ -138,7 +138,7 @@ export class Origin {
         isKilled ? Promise.reject(new Error("killed")) : action(...values);
     const environment = this.environment("auth", page);
     const { enrol = OPTIONS.enrol, erase = () => {}, revoke = () => {}, checkRevoked } = options;
-    const common = { ...OPTIONS, randomBytes: options.randomBytes ?? OPTIONS.randomBytes };
+    const common = { ...OPTIONS, randomBytes: options.randomBytes ?? OPTIONS.randomBytes, crypto: options.crypto };
     const auth = new Auth<L>(
       { ...common, enrol: alive(enrol), erase: alive(erase), revoke: alive(revoke), checkRevoked },
       { ...environment, isServiceWorker, openStore: alive(environment.openStore) },

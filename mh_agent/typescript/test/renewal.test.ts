@@ -5,7 +5,7 @@ import { type TestContext, test } from "node:test";
 import { type AgentOptions, type CredentialSource, openAgent, SignInRequired } from "../src/index.js";
 import { encodeKey } from "../src/wire/z85.js";
 import { Station } from "./client-station.js";
-import { passOf, withLongPauses, withPass } from "./passes.js";
+import { CACHED_CRYPTO, passOf, withLongPauses, withPass } from "./passes.js";
 import { filled } from "./recording.js";
 import { CREDENTIAL, MemoryStore } from "./scripted.js";
 import { Time } from "./time.js";
@@ -42,7 +42,12 @@ async function scene(t: TestContext, { lifetime = HOUR, age = 0, skew = 0, hasCa
     openSocket: station.openSocket,
     randomBytes: withLongPauses,
   };
-  const agent = await openAgent(saved, platform, { pingIdle: DAY, ...options, renew: hasCallback ? renew : undefined });
+  const agent = await openAgent(saved, platform, {
+    pingIdle: DAY,
+    crypto: CACHED_CRYPTO,
+    ...options,
+    renew: hasCallback ? renew : undefined,
+  });
   t.after(() => agent.close({ timeout: 0 }));
   return { time, station, agent, backend, calls, issue, start };
 }
