@@ -350,6 +350,21 @@ def test_the_reply_of_a_revoked_host_is_reported_and_stays_until_it_is_discarded
     until(lambda: phone.files() == SIGNED_OUT and "Replies" not in phone.screen(), "all is erased")
 
 
+def test_the_reply_of_a_lapsed_host_is_reported_and_sent_once_it_is_admitted(office, phone, name):
+    sign_out_with_a_reply(office, phone, name)
+    settings = office.group.admin.settings
+    settings.set("login-exempt", "dispatcher", confirm=True)
+    try:
+        office.group.sync()
+        office.group.restore(name)
+        phone.type("network")
+        phone.shows("Replies that could not be sent: 1 (the login has lapsed")
+    finally:
+        settings.set("login-exempt", "*")
+    phone.type("network")
+    office.gets(name, "private accepted")
+
+
 def test_a_reply_that_is_refused_in_the_background_is_reported_after_a_restart(office, phone, name):
     sign_out_with_a_reply(office, phone, name)
     phone.kill()

@@ -102,7 +102,7 @@ class Outboxes(
             agent.resume()
             val last = agent.status.first { status ->
                 // Anybody on the path can forge a refusal, so it erases nothing.
-                val problem = status.problem.takeIf { status.keyRefused || status.ended != null }
+                val problem = status.problem.takeIf { status.keyRefused || status.lapsed || status.ended != null }
                 outboxes.update { it + (login.folder to Outbox(status.outbox, problem)) }
                 status.failure?.let { throw it }
                 // If the host has ended for good, its messages are no longer pending.
