@@ -63,7 +63,7 @@ The last line of a run says whether delivery was correct, and which limits it ha
 It also names missed targets, which are goals for speed or memory that do not fail a run.
 
 exit codes:
-  0  success; --startup, --web, --erasure, --sleeping and --clusters check no limit
+  0  success; --startup, --web, --erasure, --sleeping, --renewal and --clusters check no limit
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
      8 + 2 x stations bytes; stations did not converge; the audit, the relay, the bridge or
@@ -156,6 +156,14 @@ def _deployment(args: argparse.Namespace) -> Benchmark:
     return Benchmark(measure, tables.report, verdicts.judge)
 
 
+def _renewal(args: argparse.Namespace) -> Benchmark:
+    from benchmarks.deployment import renewal, run
+
+    size = run.QUICK if args.quick else run.FULL
+    measure = partial(renewal.measure, enrolled=size.enrolled, awake=size.attached, prepared=args.prepared)
+    return Benchmark(measure, renewal.report)
+
+
 def _bridge(args: argparse.Namespace) -> Benchmark:
     from benchmarks.bridge import run
 
@@ -242,6 +250,7 @@ MODES = {
         _deployment,
         DEPLOYMENT_LIMIT_S,
     ),
+    "--renewal": Mode("the time in which the HTTP API renews a login, with 100 and 100,000 hosts", _renewal),
     "--bridge": Mode(
         "rates, latency and takeover of the PostgreSQL bridge, against a plain agent; the cost of `claim`", _bridge
     ),
@@ -294,7 +303,10 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     for flag, mode in MODES.items():
         modes.add_argument(flag, default=None, help=mode.help, **mode.argument)
     parser.add_argument(
-        "--prepared", type=Path, metavar="DIR", help="with --deployment: keep the enrolled hosts here for later runs"
+        "--prepared",
+        type=Path,
+        metavar="DIR",
+        help="with --deployment or --renewal: keep the enrolled hosts here for later runs",
     )
     parser.add_argument(
         "--rates-only",
@@ -303,7 +315,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     )
     peer_options.add_arguments(parser)
     args = parser.parse_args(arguments)
-    if (args.prepared or args.rates_only) and not args.deployment:
+    if ((args.prepared and not args.renewal) or args.rates_only) and not args.deployment:
         parser.error(f"{'--prepared' if args.prepared else '--rates-only'} needs --deployment")
     if args.prepared and args.prepared.exists() and not (args.prepared / FLEET_FILE).is_file():
         parser.error(f"--prepared: {args.prepared} exists, but no run has prepared it; name a new directory")
