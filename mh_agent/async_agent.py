@@ -625,6 +625,7 @@ class AsyncAgent:
         task.add_done_callback(self._callbacks.discard)
 
     async def _await_credential(self, call: Awaitable[CredentialSource]) -> CredentialSource:
+        self._cancel_renewal()  # an earlier call that is still running has been given up
         self._renewing = renewing = asyncio.ensure_future(call)
         if self._runtime.driver.stopped:
             self._cancel_renewal()

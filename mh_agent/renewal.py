@@ -23,9 +23,10 @@ from roamcast.transport.identity.credential import CredentialSource, load_pass
 from roamcast.transport.identity.passes import terms_of
 from roamcast.transport.plain_text import printable
 
-OVERDUE: Final = 10 * SECOND
-"""The time after which a call that has not returned shows in the status."""
-HANGS: Final = "the renew callback has not returned; give its requests a timeout"
+OVERDUE: Final = 30 * SECOND
+"""The time after which a call is given up. Its thread cannot be stopped, but its result is ignored."""
+THREADS_MAX: Final = 10
+HANGS: Final = "it has not returned; give its requests a timeout"
 SIGN_IN: Final = "the user must sign in again; then pass the new credential to renew()"
 NO_PASS: Final = "the renew callback returned a credential without a pass; the backend must enrol with valid_until"
 SAME_PASS: Final = "the renew callback returned the current pass; it must fetch a new credential on each call"
@@ -41,9 +42,13 @@ class Renewal:
         self._fetch = fetch
         self._schedule = RenewalSchedule(random.SystemRandom())
         self._failure: str | None = None
-        self._is_calling = False
+        self._refusal = ""
+        """The text of the last `SignInRequired`, in brackets."""
+        self._caller: threading.Thread | None = None
+        """The thread of the current call, which began while the agent had the pass `_previous`."""
+        self._previous = b""
         self._overdue_at = NEVER
-        self._is_overdue = False
+        self._threads: list[threading.Thread] = []
         if login := driver.core.login:
             terms = terms_of(login)
             self._schedule.saved_pass(terms.issued, terms.until, clock.now(), clock.wall())
@@ -57,34 +62,39 @@ class Renewal:
     def problem(self) -> str | None:
         """What keeps the agent from getting a pass."""
         if self.is_sign_in_required:
-            return SIGN_IN
-        return HANGS if self._is_overdue else self._failure or (RENEWING if self._driver.core.is_lapsed else None)
+            return SIGN_IN + self._refusal
+        return self._failure or (RENEWING if self._driver.core.is_lapsed else None)
 
     @property
     def next_wakeup(self) -> int:
         """The time at which `check` is due."""
         if self._driver.is_offline:
             return NEVER
-        return self._overdue_at if self._is_calling else self._schedule.next_call(self._driver.core.is_lapsed)
+        return self._overdue_at if self._caller else self._schedule.next_call(self._driver.core.is_lapsed)
 
     def check(self, now: int) -> None:
-        """Start a call if one is due, or notice that the current one hangs."""
+        """Start a call if one is due, or give up the current one."""
         core = self._driver.core
         self._schedule.observe(core.phase is Phase.OPEN, core.is_lapsed)
         if now < self._schedule.due_at(core.is_lapsed):  # another station has accepted the pass after all
             self._failure = None
         if now < self.next_wakeup:
             return
-        if self._is_calling:
-            self._is_overdue, self._overdue_at = True, NEVER
+        if self._caller is not None:
+            self._finish(TimeoutError(HANGS))
             return
         self._schedule.call_started(core.is_lapsed)
-        self._is_calling, self._overdue_at = True, now + OVERDUE
-        name = f"roamcast {self._driver.name} renew"
+        self._previous, self._overdue_at = core.login, now + OVERDUE
+        self._threads = [thread for thread in self._threads if thread.is_alive()]
+        if len(self._threads) >= THREADS_MAX:
+            self._finish(TimeoutError(HANGS))
+            return
+        self._caller = threading.Thread(target=self._call, name=f"roamcast {self._driver.name} renew", daemon=True)
+        self._threads.append(self._caller)
         try:
-            threading.Thread(target=self._call, args=(core.login,), name=name, daemon=True).start()
+            self._caller.start()
         except RuntimeError as error:  # the process has too many threads, or is exiting
-            self._finish(core.login, error)
+            self._finish(error)
 
     def renewed(self, login: bytes) -> None:
         """Plan the next call for a new pass, from the callback or from the application."""
@@ -96,11 +106,11 @@ class Renewal:
         """Allow a call that is due at once."""
         self._schedule.end_pause()
 
-    def _call(self, previous: bytes) -> None:
-        driver = self._driver
+    def _call(self) -> None:
+        driver, thread = self._driver, threading.current_thread()
         with driver.lock:
-            if driver.stopped or driver.is_offline:  # since this thread was started
-                self._is_calling = False
+            if self._caller is thread and (driver.stopped or driver.is_offline):  # since this thread was started
+                self._caller = None
                 return
         result: bytes | BaseException
         try:
@@ -109,18 +119,21 @@ class Renewal:
             result = error
         with driver.lock, contextlib.suppress(AgentClosed):
             driver.require_open()
-            self._finish(previous, result)
-            driver.reconsider()
+            if self._caller is thread:
+                self._finish(result)
+                driver.reconsider()
 
-    def _finish(self, previous: bytes, result: bytes | BaseException) -> None:
-        """Apply the result of a call that began while the agent had the pass `previous`."""
+    def _finish(self, result: bytes | BaseException) -> None:
+        """Apply the result of the current call."""
         core = self._driver.core
-        self._is_calling = self._is_overdue = False
+        self._caller = None
         # The user signs in while a call with the old token is under way. Its failure must not ask for another sign-in.
-        is_current = core.login == previous
+        is_current = core.login == self._previous
         self._schedule.call_ended(clock.now(), needs_sign_in=is_current and isinstance(result, SignInRequired))
         if isinstance(result, BaseException):
             if is_current:
+                if isinstance(result, SignInRequired):
+                    self._refusal = printable(f" ({result})") if result.args else ""
                 cause = printable(f"{type(result).__name__}: {result}".removesuffix(": "))
                 self._failed(f"the renew callback failed, and will be called again: {cause}")
         elif result and result != core.login:

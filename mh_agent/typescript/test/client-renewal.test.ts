@@ -234,3 +234,36 @@ test("without `createAuth`, any tab repeats a renewal, and `finishSignOut` does 
   await Promise.all([origin.open(options).flush(), origin.pass(2)]);
   assert.deepEqual(station.received, ["queued"]);
 });
+
+for (const status of [401, 503])
+  test(`an enrol that saves its token with signIn and then gets ${status} causes no loop`, async (t) => {
+    const { origin, options } = scene(t);
+    let calls = 0;
+    const auth = origin.openAuth<Login>({
+      ...options,
+      enrol: async (request, login) => {
+        if (!request.host) return options.enrol(request, login);
+        if (++calls < 20) await auth.signIn({ ...login, token: `fresh-${calls}` });
+        return new Response("no", { status });
+      },
+    });
+    await (await auth.signIn(ADA)).sync();
+    await origin.pass(LIFETIME / 2 + 5);
+    for (let turn = 0; turn < 30; turn++) await origin.pass();
+    assert.ok(calls >= 2 && calls <= 6, `${calls} calls`);
+  });
+
+test("a new login keeps the data of a host that has lapsed before its first pass", async (t) => {
+  const { origin, options, erased, station, backend } = scene(t);
+  const { clock } = station;
+  [station.clock, backend.edit] = [null, (credential) => credential.replace(/pass = .*\n/, "")];
+  const auth = origin.openAuth(options);
+  const client = await auth.signIn(ADA);
+  await client.sync();
+  station.clock = clock;
+  client.networkChanged();
+  await origin.pass(5);
+  assert.deepEqual(stateOf(client), [true, false, "lapsed"]);
+  await auth.signIn({ ...ADA, id: "ada-2" });
+  assert.deepEqual([erased, auth.status.dataKey], [[], "ada-1"]);
+});

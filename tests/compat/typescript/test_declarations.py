@@ -59,6 +59,7 @@ def test_the_declarations(tmp_path: Path) -> None:
     errors = breaking_changes(built(), tmp_path)
     of_hooks = r'"changed: roamcast\.use\w+\.arguments\.0\S* requires (\w+)"'
     added = {"catchingUp", "discarded", "dismiss", "onBatch", "onUnsent", "subscriptions", "unsent"}
+    added |= {"dataKey", "lapsed", "retryRenewal", "signInRequired"}
     added |= {"discard", "finishSignOut", "outboxes", "pending"}
     assert set(re.findall(of_hooks, errors)) == added
     # `status.client` has the new member too. No choice of that union then matches, so another one's fields are listed.

@@ -206,19 +206,27 @@ def test_a_due_call_waits_for_resume_and_its_result_does_not_resume(make_agent, 
     assert agent.wait_for(lambda: agent.status["state"] == "open", 10) and backend.calls == 1
 
 
-def test_a_hanging_call_shows_is_not_repeated_and_does_not_block_close(make_agent, station, issue, save, monkeypatch):
-    monkeypatch.setattr("roamcast.mh_agent.renewal.OVERDUE", 1_000)
+def test_a_hanging_call_is_given_up_for_another_and_does_not_block_close(make_agent, station, issue, save, monkeypatch):
+    released, calls, login = threading.Event(), [], new_pass()
+
+    def renew():
+        calls.append(None)
+        if len(calls) == 1:
+            released.wait(60)
+        return issue(login)
+
     save(new_pass(age=HOUR))
-    agent = make_agent(renew=(backend := Backend()))
-    attach(agent, station)
-    backend.expect()
-    assert agent.wait_for(lambda: "has not returned" in (agent.status["problem"] or ""), 10)
+    with monkeypatch.context() as patch:
+        patch.setattr("roamcast.mh_agent.renewal.OVERDUE", 1_000)
+        patch.setattr("roamcast.middleware.mobile_host.renewal.PAUSE_FIRST", 60_000_000)
+        agent = make_agent(renew=renew)
+        attach(agent, station)
+        assert agent.wait_for(lambda: calls and "has not returned" in (agent.status["problem"] or ""), 10)
     agent.network_changed()
-    refuse(station)
-    assert agent.wait_for(lambda: agent.status["lapsed"], 10)
+    station.accept(hello_with(station, login))
+    assert agent.wait_for(lambda: agent.status["state"] == "open" and not agent.status["problem"], 10)
     agent.close()
-    assert backend.calls == 1
-    backend.finish(issue(new_pass()))
+    released.set()
 
 
 def test_a_backend_without_passes_is_no_problem_for_an_admitted_host(make_agent, station, issue, save):

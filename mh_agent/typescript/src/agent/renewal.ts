@@ -33,6 +33,8 @@ export class Renewal {
   /** Whether the newest pass ends later than the one before, and no session has shown yet that it is accepted. */
   private isUntried = false;
   private hasHadSession = false;
+  /** Whether `hurry` was called during the current or the last call. */
+  private isHurried = false;
 
   constructor(
     private readonly driver: Driver,
@@ -82,7 +84,8 @@ export class Renewal {
   /** End the back-off, because a call may succeed now. A call that is under way is repeated at once if it fails. */
   hurry(): void {
     if (!this.source || this.driver.stopped) return;
-    this.endBackOff();
+    if (this.call) this.isHurried = true;
+    else this.endBackOff();
     this.driver.run(({ context }) => this.driver.wakeAt(context.now));
   }
 
@@ -113,6 +116,9 @@ export class Renewal {
     const { driver } = this;
     const { context } = driver.core;
     let limit = Math.min(BACKOFF_MAX, SECOND * 2 ** this.attempts++);
+    // A callback that saves its token with `signIn` hurries every call, so only the first of a series is repeated.
+    const isRepeat = this.isHurried;
+    this.isHurried = false;
     this.call = new AbortController();
     try {
       const credential = await askBackend(this.source as CredentialSource, driver.timers, this.call.signal);
@@ -125,13 +131,14 @@ export class Renewal {
       this.failure = messageOf(error);
       if (error instanceof SignInRequired) {
         this.signInRequired = true;
-        limit = AFTER_REFUSAL;
+        if (!this.isHurried) limit = AFTER_REFUSAL;
       }
     }
     this.call = null;
     if (driver.stopped) return;
     driver.run(() => {
-      if (this.attempts) this.notBefore = context.now + limit / 2 + context.randomUpTo(limit / 2);
+      if (this.isHurried && !isRepeat) this.notBefore = 0;
+      else if (this.attempts) this.notBefore = context.now + limit / 2 + context.randomUpTo(limit / 2);
     });
     driver.changes.emit();
   }

@@ -45,6 +45,8 @@ interface Profile {
   heir?: string | undefined;
   /** Set from the backend's refusal of a renewal until the next renewal. */
   signInRequired?: boolean | undefined;
+  /** Set by the first attempt to renew, because a host can lapse before it has had any pass. */
+  isRenewing?: boolean | undefined;
   /** Why the former host could not send its outbox. */
   endReason?: string | undefined;
   /** Whether the store from which the state was adopted may still hold a copy. */
@@ -138,7 +140,7 @@ export class Account {
     // The clock keeps the serial rising even if the browser has cleared the store since the last sign-out.
     const signOut = { serial: Math.max(time, before.serial + 1), isErased, reference };
     if (!isErased) {
-      const expires = profile.signInRequired || (!!identity?.credential && hasPass(identity.credential)) || undefined;
+      const expires = profile.isRenewing || (!!identity?.credential && hasPass(identity.credential)) || undefined;
       return this.update({ signOut: { ...signOut, expires }, isSignedIn: false, intent: undefined });
     }
     // A call that only repeats the last sign-out reports what that one has discarded.

@@ -48,8 +48,10 @@ export function renewalOf(setup: Setup, account: Account, secretKey: string): Cr
     const { device, publicKey } = identity;
     const read = (text: string) => readCredential(text, { ...options, secretKey });
     const { group, name } = read(identity.credential as string);
+    if (!account.profile.isRenewing) await account.update({ isRenewing: true });
     let credential: string;
     try {
+      throwIfAborted(signal);
       credential = await textOf(await options.enrol({ user: options.user, device, publicKey, host: name, signal }));
     } catch (error) {
       if (error instanceof SignInRequired && !signal.aborted && !account.profile.signInRequired)

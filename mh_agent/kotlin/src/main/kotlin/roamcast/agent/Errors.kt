@@ -45,7 +45,7 @@ public class BadCredentialException(
 public class SignInRequiredException(
     message: String = "the user's session has ended",
     cause: Throwable? = null,
-) : RoamcastException("sign-in", message, cause)
+) : RuntimeException(message, cause)
 
 /** The agent knows no station with this id. */
 public class UnknownStationException(

@@ -3,14 +3,19 @@ package roamcast.agent
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
+import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
 import roamcast.core.Phase
 import roamcast.core.SECOND
+import java.util.concurrent.TimeoutException
 import java.util.logging.Level
 
-/** The time after which a call that has not returned shows in the status. */
-private const val OVERDUE = 10 * SECOND
-private const val HANGS = "the renew callback has not returned; give its requests a timeout"
+/** The time after which a call is cancelled, and its result ignored. */
+private const val OVERDUE = 30 * SECOND
+
+/** A call that blocks cannot be cancelled, and keeps its thread. */
+private const val THREADS_MAX = 10
+private const val HANGS = "it has not returned; give its requests a timeout"
 private const val SIGN_IN = "the user must sign in again; then pass the new credential to renew()"
 private const val NO_PASS =
     "the renew callback returned a credential without a pass; the backend must enrol with valid_until"
@@ -34,7 +39,8 @@ internal class Renewal(
     private val schedule = RenewalSchedule(core.context::randomUpTo)
     private var call: Job? = null
     private var overdueAt = 0L
-    private var isOverdue = false
+    private var previous = ByteArray(0)
+    private val scope by lazy { CoroutineScope(Dispatchers.IO.limitedParallelism(THREADS_MAX)) }
     private var failure: String? = null
 
     private val login get() = core.attachment.login
@@ -43,7 +49,7 @@ internal class Renewal(
     val isSignInRequired: Boolean get() = schedule.isSignInRequired
 
     /** What keeps the callback from bringing a pass. */
-    val problem: String? get() = if (isSignInRequired) SIGN_IN else HANGS.takeIf { isOverdue } ?: failure
+    val problem: String? get() = if (isSignInRequired) SIGN_IN else failure
 
     /** The cause and the remedy of a lapse. No pass would help a host that has ended, or whose key is refused. */
     val lapseProblem: String?
@@ -67,15 +73,19 @@ internal class Renewal(
     /** Allows a call that is due at once. */
     fun endPause() = schedule.endPause()
 
-    /** Takes part in a turn: starts a call if one is due, or notices that the current one hangs. */
+    /** Takes part in a turn: starts a call if one is due, or gives up the current one. */
     fun update() {
         val fetch = fetch ?: return
         val phase = core.attachment.phase
         schedule.observe(phase == Phase.OPEN, isLapsed)
         if (driver.now < schedule.dueAt(isLapsed)) failure = null // another station has accepted the pass after all
         if (phase == Phase.OFF || phase == Phase.ENDED || driver.isStopped) return
+        if (call != null && driver.hasReached(overdueAt)) {
+            call?.cancel()
+            finish(Result.failure(TimeoutException(HANGS)))
+        }
         if (call == null && driver.hasReached(schedule.nextCall(isLapsed))) start(fetch)
-        isOverdue = call != null && driver.hasReached(overdueAt)
+        if (call != null) driver.hasReached(overdueAt) // this sets the timer
     }
 
     fun close() {
@@ -83,20 +93,20 @@ internal class Renewal(
     }
 
     private fun start(fetch: suspend () -> Credential) {
-        val previous = login
+        previous = login
         schedule.callStarted(isLapsed)
         overdueAt = driver.now + OVERDUE
-        call = CoroutineScope(Dispatchers.IO).launch {
-            // An expired `withTimeout` is a failure too. After a real cancellation, the driver takes no more tasks.
+        call = scope.launch {
+            val own = coroutineContext.job
+            // An expired `withTimeout` is a failure too.
             val result = runCatching { fetch().passFor(credential) }
-            driver.post { finish(previous, result) }
+            driver.post { if (call === own) finish(result) }
         }
     }
 
-    /** Applies the result of a call that began while the agent had the pass [previous]. */
-    private fun finish(previous: ByteArray, result: Result<ByteArray>) {
+    /** Applies the result of the current call, which began while the agent had the pass [previous]. */
+    private fun finish(result: Result<ByteArray>) {
         call = null
-        isOverdue = false
         // The user signs in while a call with the old token is under way. Its failure must not ask for another sign-in.
         val isCurrent = login === previous
         schedule.callEnded(driver.now, needsSignIn = isCurrent && result.exceptionOrNull() is SignInRequiredException)

@@ -4,7 +4,9 @@ import kotlinx.coroutines.CompletableDeferred
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.channels.Channel
+import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.flow.first
+import kotlinx.coroutines.job
 import kotlinx.coroutines.withTimeout
 import roamcast.core.Clocks
 import roamcast.core.NEVER
@@ -127,11 +129,15 @@ class RenewalTest {
         val agent = open(renew = backend::fetch)
         val call = backend.calls.receive()
         agent.renew(credentialWith(login))
-        sleep(11.seconds)
         agent.settle()
-        agent.shows("has not returned")
-        call.complete { throw SignInRequiredException() }
-        assertFalse(agent.status.first { it.problem == null }.signInRequired)
+        val refused = CompletableDeferred<Job>()
+        call.complete {
+            refused.complete(currentCoroutineContext().job)
+            throw SignInRequiredException()
+        }
+        refused.await().join()
+        agent.settle()
+        assertFalse(agent.status.value.signInRequired)
     }
 
     @Test
@@ -147,24 +153,28 @@ class RenewalTest {
     }
 
     @Test
-    fun `a hanging call shows, is not repeated, and is cancelled by close`() = agentTest {
+    fun `a hanging call is given up for another, which close cancels`() = agentTest {
         val agent = open(credential = credentialWith(newPass(age = HOUR)), renew = backend::fetch)
-        val (started, cancelled) = Job() to Job()
-        backend.answer {
-            try {
-                started.complete()
-                awaitCancellation()
-            } finally {
-                cancelled.complete()
+        repeat(2) { round ->
+            val (started, cancelled) = Job() to Job()
+            backend.answer {
+                try {
+                    started.complete()
+                    awaitCancellation()
+                } finally {
+                    cancelled.complete()
+                }
             }
+            started.join()
+            if (round == 0) {
+                sleep(31.seconds)
+                agent.networkChanged()
+                agent.shows("has not returned")
+            } else {
+                agent.close()
+            }
+            cancelled.join()
         }
-        started.join()
-        sleep(11.seconds)
-        agent.networkChanged()
-        agent.shows("has not returned")
-        agent.close()
-        cancelled.join()
-        assertTrue(backend.calls.tryReceive().isFailure)
     }
 }
 
