@@ -1,7 +1,7 @@
 """A device's side of teams.sql: ``python device.py CREDENTIAL COPY`` keeps its teams' state in the SQLite file COPY.
 
 It prints the backend's other messages. It can be killed at any point, and its copy of a team is always a state that
-the team has had.
+the team has had, except between a restore of the backend's database and the next snapshot.
 """
 
 import json

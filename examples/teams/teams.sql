@@ -31,7 +31,7 @@ CREATE TABLE teams.items (
 );
 
 CREATE TABLE teams.devices (
-    host text PRIMARY KEY CHECK (host <> '*'),
+    host text CONSTRAINT a_host_belongs_to_one_user PRIMARY KEY CONSTRAINT a_device_is_one_host CHECK (host !~ '^[*@]'),
     user_id text NOT NULL REFERENCES teams.users,
     -- The other columns belong to `repair`.
     is_behind boolean NOT NULL DEFAULT false,  -- It needs a snapshot, and gets no changes until then.
@@ -185,7 +185,9 @@ END $$;
 CREATE FUNCTION teams.remove_member(team text, user_id text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM teams.lock_user(user_id);
-    PERFORM teams.lock_team(team);
+    IF NOT teams.lock_team(team) THEN
+        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L, so nobody was removed', team);
+    END IF;
     DELETE FROM teams.members AS m WHERE m.team = remove_member.team AND m.user_id = remove_member.user_id;
     IF FOUND THEN
         PERFORM roamcast.send_each(ARRAY(SELECT host FROM teams.devices AS d WHERE d.user_id = remove_member.user_id),
