@@ -578,7 +578,7 @@ class Station:
         stack.callback(rotation.close)
         loop.every_second(lambda: rotation.poll(loop.clock.now()))
 
-        Logins(group=own.group, registry=registry, engine=engine)
+        Logins(group=own.group, registry=registry, engine=engine, metrics=metrics)
         holds = Holds(own=own.id, registry=registry, engine=engine)
         waiting = WaitingHosts(engine, state.store.load_item)
         wakeups = self._start_wakeups(stack, engine, waiting)

@@ -31,5 +31,5 @@ class Login:
         headers = {"Authorization": f"Bearer {tokens['id_token']}"}
         answer = httpx.post(f"{self.service}/enrol", json=request, headers=headers, timeout=30)
         if answer.status_code in (401, 403):
-            raise SignInRequired
+            raise SignInRequired(answer.json()["detail"])
         return answer.raise_for_status().text

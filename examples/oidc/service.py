@@ -15,7 +15,7 @@ from fastapi.responses import PlainTextResponse
 from fastapi.security import HTTPAuthorizationCredentials, HTTPBearer
 
 ISSUER, AUDIENCE = os.environ["OIDC_ISSUER"], os.environ["OIDC_AUDIENCE"]
-DEVICES_MAX = 20
+NEW_DEVICES_PER_DAY = 10
 
 provider = httpx.get(f"{ISSUER.rstrip('/')}/.well-known/openid-configuration").raise_for_status().json()
 provider_keys = jwt.PyJWKClient(provider["jwks_uri"], timeout=5)
@@ -25,7 +25,7 @@ app = FastAPI()
 
 
 def verified(bearer: Annotated[HTTPAuthorizationCredentials, Depends(HTTPBearer())]) -> dict[str, Any]:
-    """Return the claims of the request's token. Only the status 401 tells the device to sign in again."""
+    """Return the claims of the request's token. An outage of the provider must not look like a refusal."""
     token = bearer.credentials
     try:
         key = provider_keys.get_signing_key_from_jwt(token)
@@ -40,14 +40,15 @@ def verified(bearer: Annotated[HTTPAuthorizationCredentials, Depends(HTTPBearer(
 def host_of(user: str, device: str) -> str:
     """Return the host of a user's device. Its name is stored before the enrolment, so a repetition finds it."""
     with closing(sqlite3.connect("devices.db", autocommit=True)) as db:
-        db.execute("CREATE TABLE IF NOT EXISTS devices (user, device, host UNIQUE, PRIMARY KEY (user, device))")
+        db.execute("CREATE TABLE IF NOT EXISTS devices (user, device, host UNIQUE, day, PRIMARY KEY (user, device))")
         db.execute(
-            "INSERT OR IGNORE INTO devices SELECT ?, ?, ? WHERE (SELECT count(*) FROM devices WHERE user = ?) < ?",
-            [user, device, f"phone-{secrets.token_hex(12)}", user, DEVICES_MAX],
+            """INSERT OR IGNORE INTO devices SELECT ?, ?, ?, date()
+            WHERE (SELECT count(*) FROM devices WHERE user = ? AND day = date()) < ?""",
+            [user, device, f"phone-{secrets.token_hex(12)}", user, NEW_DEVICES_PER_DAY],
         )
         for (host,) in db.execute("SELECT host FROM devices WHERE user = ? AND device = ?", [user, device]):
             return str(host)
-    raise HTTPException(409, f"An account can have {DEVICES_MAX} devices.")
+    raise HTTPException(429, "This account has too many new devices. Try again tomorrow.")
 
 
 @app.post("/enrol", response_class=PlainTextResponse)
@@ -61,13 +62,13 @@ def enrol(
     login = {"public_key": public_key, "valid_until": datetime.fromtimestamp(claims["exp"], UTC).isoformat()}
     try:
         answer = stations.post("/v1/hosts", json={"name": host, "groups": ["phones"], **login})
-        if answer.status_code == 409:  # the device has a new key, or is revoked
+        if answer.status_code == 409 and answer.json()["error"] == "name_taken":  # the device has a new key
             answer = stations.post(f"/v1/hosts/{host}/rekey", json=login)
     except httpx.TransportError:
         raise HTTPException(503, "The stations do not answer. Try again later.") from None
-    if answer.status_code == 409:
-        raise HTTPException(403, "This device was signed out.")
     if answer.is_error:
         logging.getLogger(__name__).error("the stations have refused %s: %s", host, answer.text)
+        if answer.status_code in (403, 409, 422):  # for example, the host is revoked, or the key is another host's
+            raise HTTPException(403, "This device cannot be enrolled. Sign in with a new device id and key.")
         raise HTTPException(503, "The device cannot be enrolled now. Try again later.")
     return str(answer.json()["credential"])

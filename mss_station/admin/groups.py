@@ -11,6 +11,7 @@ from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, 
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.group_updates import no_group
 from roamcast.mss_station.config.groups import GroupRegistry
+from roamcast.mss_station.config.settings import LOGIN_EXEMPT
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import (
     GROUP_PREFIX,
@@ -107,8 +108,17 @@ class Groups:
         unknown = unknown_names(path, added)
         others = read_part(path, [GROUPS]).topic_registry.host_groups.names() if is_new else ()
         writes = (read_write(path, key, versions[key]),) if key in versions else ()
-        warnings = (*case_warnings("group", name, others), *station.warnings)
+        warnings = (*case_warnings("group", name, others), *_login_warnings(path, name), *station.warnings)
         return Change((key,), writes, {key: unknown} if unknown else {}, warnings, station.single_copy)
+
+
+def _login_warnings(path: Path, name: str) -> tuple[str, ...]:
+    if GROUP_PREFIX + name not in read_part(path, [schema.setting_key(LOGIN_EXEMPT)]).host_lists[LOGIN_EXEMPT]:
+        return ()
+    return (
+        f"settings/{LOGIN_EXEMPT} has {GROUP_PREFIX}{name}, so the login of a host that joins it no longer expires, "
+        "and one that leaves it may need valid_until",
+    )
 
 
 def drop_requests(path: Path, name: str, keep: Iterable[str] = ()) -> list[Json]:

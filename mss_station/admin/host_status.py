@@ -48,6 +48,8 @@ class HostStatus:
     known_age_s: float | None
     is_first_hand: bool
     """Whether the answering station is the host's."""
+    needs_login: bool
+    """Whether the host is outside the setting `login-exempt`, and so cannot attach while its login has lapsed."""
     may_lag: bool
     """Whether the answering station is cut off, is joining or cannot store, and so may lack recent events."""
     waiting: int | None

@@ -256,7 +256,7 @@ class Hosts:
                 issuer.check_reachable(path, issued)
             elif record.key != issued.public:
                 raise NameTaken(f"host {name!r} is already enrolled with a different key than the one in {path}")
-        elif record is not None and (path is not None or record.key != public_key):
+        elif record is not None and ((path is not None and until is None) or record.key != public_key):
             raise already_enrolled(name)
         else:
             issued = issuer.issue(name, public_key, slot)
@@ -269,7 +269,8 @@ class Hosts:
         is_trusted = bool(whole["default_groups"])
         if not answer["new"]:
             left_out = membership_warnings(self._path, {name: whole["default_groups"]})
-            warnings += membership_warnings(self._path, {name: groups}) + left_out
+            warnings += membership_warnings(self._path, {name: groups})
+            warnings += left_out if until is None else ()  # a trusted host's login would no longer expire
             is_trusted = is_trusted and not left_out
         host = _host(HostRecord(**answer["host"]))  # another station's record may have won
         credential = replace(_with_pass(issued, answer, path), last=host.slot).text()

@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 import time
+import tomllib
 from contextlib import closing, suppress
 from dataclasses import asdict
 from datetime import timedelta
@@ -281,6 +282,8 @@ def _out(options: argparse.Namespace) -> Path | None:
 
 def _report(options: argparse.Namespace, enrolment: Enrolment, headline: str) -> str:
     warn(enrolment.warnings)
+    if options.valid_until is not None:
+        headline += f"; its login ends at {printable(options.valid_until)}"
     host, out = enrolment.host, _out(options)
     if options.json:
         record = {"name": host.name, "number": host.number, "key": host.public_key, "slot": host.slot}
@@ -296,7 +299,7 @@ def _report(options: argparse.Namespace, enrolment: Enrolment, headline: str) ->
     report = f"{headline}; its credential is {out}"
     if enrolment.trusted:
         report += f"\n{IS_TRUSTED}"
-    if options.public_key is not None:
+    if "secret" not in tomllib.loads(enrolment.credential):
         report += f'\nthe host must add its secret key to {out}: secret = "..." (see `mh-agent add-key`)'
     return report
 

@@ -37,6 +37,8 @@ def _summary_lines(status: Json) -> Iterator[str]:
         yield "expired: its messages are discarded until it returns"
     elif host["state"] == "left":
         yield "left: it has ended its membership, and no messages are kept for it"
+    if host["needs_login"] and host["session"] != "attached":
+        yield "it is not in settings/login-exempt, so it can attach only with a login that has not lapsed"
     if host["name"] in status["holds"]["hosts"]:
         yield "held back: its messages wait until a backend has handled the earlier ones"
     yield from (limit_text(sender) for sender in status["limited_senders"] if sender["host"] == host["name"])

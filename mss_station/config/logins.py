@@ -48,7 +48,7 @@ class PassIssuer:
             if item is None:
                 raise SchemaError(
                     f"host {name!r} needs valid_until, because settings/{LOGIN_EXEMPT} does not cover it; give the end "
-                    "of its login, or put it into a host group that the setting lists"
+                    "of its login (`hosts enrol --valid-until`), or put it into a host group that the setting lists"
                 )
         elif item is not None:
             remedy = "set it to the hosts that have no login, such as '@backend @trusted'"

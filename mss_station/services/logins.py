@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
-from typing import cast
+import logging
+from typing import Final, cast
 
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.config.logins import is_genuine
+from roamcast.mss_station.config.profiles import BACKEND
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.settings import LOGIN_EXEMPT
-from roamcast.mss_station.config.topic_schema import EVERYBODY
+from roamcast.mss_station.config.topic_schema import EVERYBODY, GROUP_PREFIX
 from roamcast.mss_station.net.auth import Owner
 from roamcast.mss_station.runtime.engine import Engine
 from roamcast.mss_station.system.clock import utc_text
+from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.passes import terms_of
+
+REMEDY: Final = f"fetch a new credential, or add a host that never signs in to settings/{LOGIN_EXEMPT}"
 
 
 class Logins:
     """The service that requires a pass of every host outside the setting `login-exempt`."""
 
-    def __init__(self, *, group: str, registry: ConfigRegistry, engine: Engine) -> None:
+    def __init__(self, *, group: str, registry: ConfigRegistry, engine: Engine, metrics: Metrics) -> None:
+        self._metrics = metrics
         self._group = group
         self._registry = registry
         self._engine = engine
@@ -34,7 +40,7 @@ class Logins:
         """Note a pass. Return why the host may not attach with it, or None if it may."""
         key = owner.user.partition("/")[2]
         if not login:
-            refusal = "this host needs a login that expires, and its credential has none; fetch a new credential"
+            refusal = f"this host needs a login that expires, and its credential has none; {REMEDY}"
         elif not is_genuine(login, self._group, key, self._registry.members()):
             refusal = "no current key of a station has signed this host's login; fetch a new credential"
         elif (end := terms_of(login).until * SECOND) <= self._engine.wall():
@@ -42,7 +48,14 @@ class Logins:
         else:
             self._ends[owner.number] = end
             return None
-        return None if owner.number in self._registry.host_set(self._registry.host_lists[LOGIN_EXEMPT]) else refusal
+        registry = self._registry
+        if owner.number in registry.host_set(registry.host_lists[LOGIN_EXEMPT]):
+            return None
+        if not login:  # a pass that ends is routine, but this may be a backend that an operator has overlooked
+            is_backend = owner.number in registry.host_set([GROUP_PREFIX + BACKEND])
+            text = f"host {owner.name!r} cannot attach without a login that expires; {REMEDY}"
+            self._metrics.line(logging.WARNING, "login_missing", text, owner.name if is_backend else None)
+        return refusal
 
     def _end_lapsed(self) -> None:
         registry, engine = self._registry, self._engine

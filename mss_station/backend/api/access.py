@@ -98,7 +98,8 @@ def check_groups(token: ApiToken, groups: Iterable[str]) -> None:
     """Refuse an `enrol` token unless a new host joins some of its groups and no other."""
     wanted = {group.removeprefix(GROUP_PREFIX) for group in groups}
     if token.scope is not Scope.ADMIN and not (wanted and wanted <= token.groups):
-        raise Refusal("forbidden", f"groups must name one or more of this token's groups: {_listed(token)}")
+        others = f", and no other such as {min(wanted - token.groups)}" if wanted else ""
+        raise Refusal("forbidden", f"groups must name one or more of this token's groups: {_listed(token)}{others}")
 
 
 def check_may_enrol(token: ApiToken, admin: Admin, name: str) -> None:
@@ -146,7 +147,8 @@ def _check_within_groups(token: ApiToken, admin: Admin, name: str, *, exists: bo
     else:
         return
     if not (token.may and exists and admin.hosts.get(name).erased):
-        raise Refusal("forbidden", f"the host name {name} {cause}; the token has groups={_listed(token)}")
+        remedy = f"change the host's groups or the token's, which are: {_listed(token)}"
+        raise Refusal("forbidden", f"the host name {name} {cause}; {remedy}")
 
 
 def check_may_read(token: ApiToken, admin: Admin, name: str) -> None:

@@ -33,6 +33,7 @@ from roamcast.mss_station.backend.api.models import (
     changed,
 )
 from roamcast.mss_station.backend.api.problems import Refusal
+from roamcast.mss_station.config.host_updates import was_revoked
 from roamcast.mss_station.config.stored import absence_checked
 from roamcast.mss_station.errors import HostRevoked, NameTaken
 from roamcast.mss_station.requests.answers import PAGE_DEFAULT, PAGE_MAX
@@ -125,28 +126,30 @@ def get_credential(name: NameInPath, token: Caller, admin: Station) -> Credentia
 def rekey_host(name: NameInPath, new: NewKey, token: Caller, admin: Station) -> Enrolled:
     """Give a host a new key, and disconnect its old device. It keeps its rights and its waiting messages."""
     check_own_key(token, new.public_key)
+    if token.prefix and _own_host(token, admin, name).revoked:  # its host groups no longer matter
+        raise was_revoked(name)
     get_host(name, token, admin)
     return _enrolled(admin.hosts.rekey(name, public_key=new.public_key, valid_until=new.valid_until))
 
 
-def _check_own_host(token: ApiToken, admin: Admin, name: str) -> None:
-    """Refuse unless the host exists and has the token's prefix. A token that may end hosts always has one."""
+def _own_host(token: ApiToken, admin: Admin, name: str) -> Host:
+    """Return a host, unless it lacks the token's prefix. A token that may end hosts always has one."""
     check_prefix(token, name)
     with absence_checked(admin.path):
-        admin.hosts.get(name)
+        return admin.hosts.get(name)
 
 
 @enrolment.post("/hosts/{name}/revoke", dependencies=[Depends(needs(Right.REVOKE))])
 def revoke_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
     """Revoke a host permanently, and discard its waiting messages. An enrol token needs may=revoke."""
-    _check_own_host(token, admin, name)
+    _own_host(token, admin, name)
     return changed(admin.hosts.revoke(name))
 
 
 @enrolment.post("/hosts/{name}/erase", dependencies=[Depends(needs(Right.ERASE))])
 def erase_host(name: NameInPath, token: Caller, admin: Station) -> Changed:
     """Revoke a host, and delete its memberships, presence and messages. An enrol token needs may=erase."""
-    _check_own_host(token, admin, name)
+    _own_host(token, admin, name)
     return changed(admin.hosts.erase(name))
 
 

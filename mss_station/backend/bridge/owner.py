@@ -245,13 +245,16 @@ class Owner:
         progress.subscriptions_missing = len(missing)
         if not is_attached:
             progress.problem = printable(f"not attached: {status['problem'] or 'connecting to a station'}")
-            self._log_refusal(status["problem"] or "")
+            self._log_refusal(status["problem"] or "", status["lapsed"])
         else:
             progress.problem = f"not subscribed to {', '.join(missing)}" if missing else None
             self._has_logged_refusal = False
 
-    def _log_refusal(self, problem: str) -> None:
-        """Report once that a station does not know the last session. The agent goes on, because that can change."""
+    def _log_refusal(self, problem: str, is_lapsed: bool) -> None:
+        """Report once that a station wants a login, or does not know the last session. Both can change."""
+        if is_lapsed and not self._has_logged_refusal:
+            self._has_logged_refusal = True
+            _log.error("login_missing: the bridge cannot attach; add its host to the stations' settings/login-exempt")
         if problem.startswith(("refused: bad-claim", "refused: bad-last")) and not self._has_logged_refusal:
             self._has_logged_refusal = True
             schema = self._options.database.schema

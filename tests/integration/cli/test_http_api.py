@@ -20,7 +20,8 @@ from examples.support.ports import free_port
 from roamcast.mh_agent import Agent, generate_keys
 from roamcast.mss_station import Admin
 from roamcast.mss_station.backend.api.authentication import BODY_BYTES_MAX
-from roamcast.mss_station.testing import LocalGroup
+from roamcast.mss_station.config.profiles import OPEN_SIGNUP
+from roamcast.mss_station.testing import LocalGroup, LocalStation
 from tests.support.apis import ADMIN, HOLD, LOGIN, TOKENS, ApiProcess, write_tokens
 from tests.support.forking import run_forked
 from tests.support.waiting import TIMEOUT_S, until
@@ -289,8 +290,20 @@ def test_a_token_renews_and_ends_the_hosts_with_its_prefix_in_any_host_group(gro
 
     api.ok("POST", f"/v1/hosts/{name}/revoke", token=token)
     assert refusal(api.ask("POST", "/v1/hosts", again, token)) == (409, "revoked")
+    assert refusal(api.ask("POST", f"/v1/hosts/{name}/rekey", takeover, token)) == (409, "revoked")
     api.ok("POST", f"/v1/hosts/{name}/erase", token=token)
     assert group.admin.hosts.get(name).erased
+
+
+def test_no_login_token_can_become_the_backend_of_a_new_group(tmp_path):
+    with closing(LocalStation(tmp_path, 1)) as station:
+        station.create("g", OPEN_SIGNUP)
+        station.start()
+        with closing(ApiProcess(tmp_path, station.directory)) as api:
+            api.wait_for("started")
+            api.ok("POST", "/v1/hosts", new_host("riders", name="ada"), LOGIN)
+            for host in (new_host("riders", name="backend"), new_host("riders", "backend")):
+                assert refusal(api.ask("POST", "/v1/hosts", host, LOGIN)) == (403, "forbidden")
 
 
 def test_concurrent_repetitions_of_an_enrolment_all_succeed(api):

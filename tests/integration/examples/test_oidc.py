@@ -163,6 +163,13 @@ def test_a_device_gets_a_new_key_until_it_is_revoked(site):
     assert enrol().status_code == 403
 
 
+def test_a_user_gets_only_so_many_new_devices_and_still_renews_the_others(site):
+    def enrol(device: str) -> int:
+        return site.enrol(site.tokens("eve")["id_token"], device).status_code
+
+    assert [enrol(f"tablet-{number}") for number in (*range(11), 0)] == [200] * 10 + [429, 200]
+
+
 def test_the_guide_shows_these_files():
     guide = (REPOSITORY / "docs/applications/sign-in.md").read_text()
     listings = dict(re.findall(r'```python title="(oidc/\S+)"\n(.*?)```', guide, re.DOTALL))

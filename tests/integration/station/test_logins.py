@@ -224,22 +224,28 @@ def test_a_time_that_would_not_be_enforced_is_refused(tmp_path):
         with pytest.raises(InvalidHosts, match="item 2: host 'bob' needs valid_until"):
             hosts.enrol_many([NewHost("ann", groups=["trusted"]), NewHost("bob")], tmp_path / "many")
         assert [host.name for host in hosts.list()] == ["office"] and not list(tmp_path.rglob("*.toml"))
+        assert "no longer expires" in group.admin.groups.add("trusted", ["ann"]).warnings[0]
+        assert not group.admin.groups.add("crew", ["ann"]).warnings
         assert hosts.get("office").public_key == read_credential(group.credential("office")).keys.public
 
 
 @pytest.mark.quick
-def test_the_command_renews_the_pass_in_a_file_and_a_refresh_keeps_it(tmp_path):
-    with closing(LocalGroup(1, settings={"login-exempt": "nobody"})) as group:
+def test_the_command_renews_the_pass_in_a_file_and_a_refresh_keeps_it(tmp_path, capsys):
+    with closing(LocalGroup(1, settings=LOGINS)) as group:
         directory, file = str(group.stations[0].directory), tmp_path / "ann.toml"
         enrol = ["hosts", "enrol", directory, "ann", "--out", str(file)]
-        assert main(enrol) == 2 and not file.exists()
+        assert main([*enrol, "--groups=phones"]) == 2 and not file.exists()
         credentials = []
-        for year in (2998, 2999):
-            assert main([*enrol, "--valid-until", f"{year}-01-01T00:00:00Z"]) == 0
+        for year, groups in ((2998, ["--groups=phones"]), (2999, [])):
+            assert main([*enrol, *groups, "--valid-until", f"{year}-01-01T00:00:00Z"]) == 0
             credentials.append(read_credential(file))
+        assert "trusted" not in capsys.readouterr().err
         assert main(["hosts", "refresh", directory, str(file)]) == 0
         first, second = credentials
         assert first.keys == second.keys and read_credential(file).login == second.login
+        again = [*enrol[:-1], str(tmp_path / "new.toml"), f"--public-key={first.keys.public}"]
+        assert main([*again, "--valid-until", "2999-01-01T00:00:00Z"]) == 0
+        assert read_credential(tmp_path / "new.toml", first.keys).login
         assert terms_of(first.login).until < terms_of(second.login).until == 32_472_144_000
 
 
@@ -261,6 +267,8 @@ def test_turning_logins_on_first_names_the_hosts_and_then_ends_their_sessions(ca
         assert main([*command, "--confirm"]) == 0
         until(lambda: phone.status["lapsed"], "the end of the session")
         assert "credential has none" in phone.status["problem"]
+        assert "login_missing: host 'phone-00'" in group.stations[0].output()
+        assert [group.admin.hosts.status(name).needs_login for name in (phones[0], "office")] == [True, False]
         assert office.send(phones[0], "kept").wait(TIMEOUT_S) == "stored" and office.status["epoch"] == 1
         group.admin.settings.reset("login-exempt")
         phone.network_changed()

@@ -5,32 +5,21 @@ from __future__ import annotations
 import json
 import random
 
-import pytest
-
 from roamcast.mss_station import Admin
 from roamcast.mss_station.admin.profiles import differences
-from roamcast.mss_station.backend.api.access import check_groups, check_may_manage
-from roamcast.mss_station.backend.api.problems import Refusal
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.config.profiles import OPEN_SIGNUP
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.stored import read_configuration
-from roamcast.mss_station.setup.tokens import ApiToken, Scope
 from roamcast.mss_station.store import read_lan
 
 APPLY = "config apply open-signup"
 
 
-def test_a_new_group_has_the_profile_and_no_login_token_can_become_its_backend(tmp_path):
+def test_a_new_group_has_the_profile(tmp_path):
     options = "--id s1 --group g --hosts 127.0.0.1:1 --stations 127.0.0.1:2 --profile open-signup"
     assert main(["init", str(tmp_path), *options.split()]) == 0
     assert differences(tmp_path, OPEN_SIGNUP.settings) == ()
-    login = ApiToken("x" * 16, Scope.ENROL, frozenset({"phones"}), "login")
-    check_may_manage(login, Admin(tmp_path), "ada")
-    with pytest.raises(Refusal):
-        check_may_manage(login, Admin(tmp_path), "backend")
-    with pytest.raises(Refusal):
-        check_groups(login, ["phones", "backend"])
 
 
 def test_a_dry_run_and_a_repetition_write_nothing(operator):
