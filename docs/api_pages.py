@@ -101,7 +101,7 @@ def agent_page() -> Iterator[str]:
     yield from each(AGENT, "generate_keys add_secret_key CurveKeys")
     yield "## Errors"
     yield from each(AGENT, "Error LocalProtocolError AgentClosed AgentEnded BadAddressee BadHeaders KeyFileError")
-    yield from each(AGENT, "MessageTooLarge NotOpen OutboxFull StateError StateWriteError")
+    yield from each(AGENT, "MessageTooLarge NotOpen OutboxFull SignInRequired StateError StateWriteError")
     yield from ("## Type aliases", ALIASES, "## Public imports", PUBLIC_IMPORTS)
 
 
@@ -130,7 +130,7 @@ def admin_page() -> Iterator[str]:
     yield from describe(f"{STATION}.admin.configuration.Config")
     yield from each(STATION, "ConfigEntry PastWrite Change Write")
     yield from ("## Errors", ADMIN_ERRORS)
-    yield from each(STATION, "Error UsageError NotFound UnknownHosts NameTaken HostRevoked InvalidHosts")
+    yield from each(STATION, "Error UsageError NotFound UnknownHosts NameTaken HostRevoked HostsShutOut InvalidHosts")
     yield from each(STATION, "KeyFileError NotNow")
     yield from each(STATION, "NotReplicated OutcomeUnknown StoreError ControlError NotRunning")
 
