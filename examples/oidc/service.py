@@ -68,7 +68,8 @@ def enrol(
         raise HTTPException(503, "The stations do not answer. Try again later.") from None
     if answer.is_error:
         logging.getLogger(__name__).error("the stations have refused %s: %s", host, answer.text)
-        if answer.status_code in (403, 409, 422):  # for example, the host is revoked, or the key is another host's
-            raise HTTPException(403, "This device cannot be enrolled. Sign in with a new device id and key.")
-        raise HTTPException(503, "The device cannot be enrolled now. Try again later.")
+        if answer.status_code == 409:
+            raise HTTPException(403, "This device was revoked. Sign in with a new device id and key.")
+        # The cause may be the stations' configuration, so the device must keep its key and its outbox.
+        raise HTTPException(503, "The device was not enrolled. If this lasts, tell your administrator.")
     return str(answer.json()["credential"])

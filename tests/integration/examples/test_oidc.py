@@ -163,6 +163,14 @@ def test_a_device_gets_a_new_key_until_it_is_revoked(site):
     assert enrol().status_code == 403
 
 
+def test_no_device_is_told_to_start_anew_because_logins_are_not_turned_on(site):
+    site.group.admin.settings.reset("login-exempt")
+    try:
+        assert site.enrol(site.tokens("fay")["id_token"]).status_code == 503
+    finally:
+        site.group.admin.settings.set("login-exempt", "@backend @trusted", confirm=True)
+
+
 def test_a_user_gets_only_so_many_new_devices_and_still_renews_the_others(site):
     def enrol(device: str) -> int:
         return site.enrol(site.tokens("eve")["id_token"], device).status_code
