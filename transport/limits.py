@@ -128,3 +128,6 @@ LAN_KEYS_MAX = 65_536
 
 SIGNATURE_BYTES = 64
 """Ed25519."""
+
+PASS_BYTES = 18 + SIGNATURE_BYTES
+"""The size of the pass of a login that expires: its head (`identity/passes.py`), and an Ed25519 signature."""

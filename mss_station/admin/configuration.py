@@ -10,7 +10,6 @@ from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.admin.client import session
 from roamcast.mss_station.admin.entries import Change, ConfigEntry, config_entry, read_write
 from roamcast.mss_station.admin.groups import drop_requests, unknown_names
-from roamcast.mss_station.admin.logins import check_nobody_shut_out
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
 from roamcast.mss_station.config.settings import LOGIN_EXEMPT, SETTINGS, host_lists
@@ -96,6 +95,8 @@ class Config:
         if key.removeprefix(schema.SETTINGS) in SETTINGS:  # a list that is far too long would not fit into a request
             config_text.read_value(key, text, None)
         if key == schema.setting_key(LOGIN_EXEMPT) and not confirm:
+            from roamcast.mss_station.admin.logins import check_nobody_shut_out  # no other change needs it
+
             check_nobody_shut_out(self._path, text)
         change = self._change({"command": "config set", "key": key, "text": text}, keep)
         warnings = [config_text.value_warning(key, text)]

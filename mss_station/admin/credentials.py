@@ -6,7 +6,9 @@ import os
 import secrets
 import stat
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
+from datetime import datetime
 from functools import lru_cache
 from pathlib import Path
 
@@ -100,6 +102,18 @@ def relays_text(relays: Sequence[str]) -> str:
 def with_routes(credential: str, routes: Mapping[str, str]) -> str:
     """Return the text of a credential with a table of routes, unless there are none."""
     return f"{credential}\n{tomli_w.dumps({'routes': routes})}" if routes else credential
+
+
+def read_valid_until(time: datetime | str | None) -> int | None:
+    """Return a time in Unix seconds, rounded down; None stays None. Raises UsageError."""
+    if time is None:
+        return None
+    if isinstance(time, str):
+        with suppress(ValueError):
+            time = datetime.fromisoformat(time.strip().upper())
+    if not isinstance(time, datetime) or time.utcoffset() is None:
+        raise UsageError("valid_until must be a time with its offset from UTC, such as 2030-05-01T17:00:00Z (RFC 3339)")
+    return int(time.replace(microsecond=0).timestamp())
 
 
 def read_issued(path: Path) -> Issued:

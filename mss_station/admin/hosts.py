@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from roamcast.middleware.errors import Error
 from roamcast.mss_station.admin.batch import BatchEnrolment, BatchResult, NewHost, place_in_list
 from roamcast.mss_station.admin.client import AdminSession, across_restart, await_catch_up, batches, look_up, session
-from roamcast.mss_station.admin.credentials import Issued, Issuer, refresh_credential
+from roamcast.mss_station.admin.credentials import Issued, Issuer, read_valid_until, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
 from roamcast.mss_station.admin.host_list import read_host_list
-from roamcast.mss_station.admin.logins import read_valid_until
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry

@@ -1,9 +1,7 @@
-"""The command side of logins that expire: read `valid_until`, and find the hosts that a change would shut out."""
+"""Find the hosts that a change of the setting `login-exempt` would shut out."""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 
 from roamcast.mss_station.admin.client import await_catch_up
@@ -12,20 +10,8 @@ from roamcast.mss_station.config.host_lists import covering_item, read_hosts
 from roamcast.mss_station.config.settings import LOGIN_EXEMPT
 from roamcast.mss_station.config.stored import read_part
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX, GROUPS, some_names
-from roamcast.mss_station.errors import HostsShutOut, UsageError
+from roamcast.mss_station.errors import HostsShutOut
 from roamcast.transport.plurals import counted
-
-
-def read_valid_until(time: datetime | str | None) -> int | None:
-    """Return a time in Unix seconds, rounded down; None stays None. Raises UsageError."""
-    if time is None:
-        return None
-    if isinstance(time, str):
-        with suppress(ValueError):
-            time = datetime.fromisoformat(time.strip().upper())
-    if not isinstance(time, datetime) or time.utcoffset() is None:
-        raise UsageError("valid_until must be a time with its offset from UTC, such as 2030-05-01T17:00:00Z (RFC 3339)")
-    return int(time.replace(microsecond=0).timestamp())
 
 
 def check_nobody_shut_out(path: Path, text: str) -> None:

@@ -14,7 +14,8 @@ from roamcast.mss_station.config.signing import Signer, is_signed
 from roamcast.mss_station.config.topic_schema import EVERYBODY
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.clock import utc_text
-from roamcast.transport.identity.passes import HEAD, PASS_BYTES, terms_of
+from roamcast.transport.identity.passes import HEAD, terms_of
+from roamcast.transport.limits import PASS_BYTES
 
 DOMAIN: Final = b"roamcast pass 1\0"
 

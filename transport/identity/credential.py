@@ -9,10 +9,9 @@ from pathlib import Path
 
 from roamcast.transport.errors import KeyFileError
 from roamcast.transport.identity.curve import CurveKeys, generate, is_key
-from roamcast.transport.identity.passes import PASS_BYTES
 from roamcast.transport.identity.relay_urls import RELAYS_WANTED, relay_urls
 from roamcast.transport.identity.toml_files import ENDPOINT, ENDPOINT_WANTED, Table, parse_table, read_table
-from roamcast.transport.limits import SLOT_MAX
+from roamcast.transport.limits import PASS_BYTES, SLOT_MAX
 from roamcast.transport.text_files import decode_text
 
 CredentialSource = str | bytes | bytearray | memoryview | os.PathLike[str]

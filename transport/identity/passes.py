@@ -6,8 +6,6 @@ import struct
 from typing import Final, NamedTuple
 
 HEAD: Final = struct.Struct(">HQQ")
-PASS_BYTES: Final = HEAD.size + 64
-"""The head, and an Ed25519 signature."""
 
 
 class Terms(NamedTuple):
