@@ -13,10 +13,14 @@ from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.mobile_host.state import NewIncarnation, Station
-from roamcast.middleware.model.host_frames import DownFrame, Hello, Move, Welcome
+from roamcast.middleware.model import payloads
+from roamcast.middleware.model.host_frames import Data, DownFrame, Hello, Move, Welcome
+from roamcast.middleware.model.reports import ASKING_HEADER
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.simulator.engine.items import with_request
 from roamcast.transport.wire.host import UP, encode_down
+from roamcast.transport.wire.properties import decode_properties
 from tests.simulation.ports.processes import Port
 from tests.simulation.ports.records import Records, id_of
 
@@ -118,8 +122,10 @@ def _encodable(station: Station) -> Station:
     return name, slot, name, key.zfill(40)
 
 
-def _message(body: bytes, to: str | None, kind: Kind) -> tuple[str, str | None, Kind]:
-    return body.hex(), to, Kind.MAIL if kind is Kind.BROADCAST and to is not None else kind
+def _message(payload: bytes, to: str | None, kind: Kind) -> tuple[str, str | None, Kind, dict[str, Any] | None]:
+    request, body = payloads.split(payload)  # the simulator's own form, of `with_request`
+    properties = {"headers": {ASKING_HEADER: request[1:].decode()}, "inReplyTo": None} if request else None
+    return body.hex(), to, Kind.MAIL if kind is Kind.BROADCAST and to is not None else kind, properties
 
 
 def _receipt(outcome: dict[str, Any]) -> effects.Receipt:
@@ -137,6 +143,9 @@ def _effect(effect: dict[str, Any]) -> effects.AgentEffect:
             frame = UP.decode(bytes.fromhex(effect["frame"]))
             if isinstance(frame, Hello):
                 frame = replace(frame, ping_s=PING_S)  # the core has counted its own shortened seconds
+            elif isinstance(frame, Data) and payloads.has_properties(frame.body):
+                properties, body = payloads.split(frame.body)
+                frame = replace(frame, body=with_request(body, decode_properties(properties)[0][ASKING_HEADER]))
             return effects.SendUp(Addressed(effect["connection"], frame))
         case "receipt":
             return _receipt(effect["outcome"])

@@ -11,7 +11,7 @@ KILLS = {
     "acked-unreported": ("failover", 1, "no quiescence"),
     "no-replay-check": ("upgrade", 1, "twice"),
     "no-prev-check": ("few", 15, "order"),
-    "no-timeout": ("few", 6, "lost"),
+    "no-timeout": ("few", 8, "lost"),
     "no-gap": ("group", 39, "loss not reported"),
 }
 """The scenario, the seed and the violation. To find a seed again, run this package with `--restless --fault NAME`."""
