@@ -3,6 +3,7 @@ import { contentOf, NoAnswer, post } from "./api";
 import { auth, type Login } from "./auth";
 import { showError } from "./errors";
 import { addNotice } from "./notices";
+import { PasswordField } from "./PasswordField";
 
 /** A button, and a dialog that asks for the password. A device that is left signed in must not be enough. */
 export function DeleteAccount({ login }: { login: Login }) {
@@ -44,15 +45,7 @@ export function DeleteAccount({ login }: { login: Login }) {
           <p>
             Delete the account <bdi>{login.name}</bdi> and all its lines? This cannot be undone.
           </p>
-          <label>
-            Password
-            <input name="password" type="password" autoComplete="current-password" required />
-          </label>
-          {error && (
-            <p role="alert" className="error">
-              {error}
-            </p>
-          )}
+          <PasswordField error={error} />
           <button type="submit" disabled={isBusy}>
             {isBusy ? "Deleting…" : "Delete for good"}
           </button>

@@ -2,6 +2,7 @@ import { type SubmitEvent, useState } from "react";
 import { contentOf, NoAnswer, post } from "./api";
 import { auth, type Login } from "./auth";
 import { Farewell } from "./Farewell";
+import { PasswordField } from "./PasswordField";
 
 export function SignIn() {
   const [error, setError] = useState("");
@@ -32,15 +33,7 @@ export function SignIn() {
         Name
         <input name="name" autoComplete="username" autoCapitalize="none" required />
       </label>
-      <label>
-        Password
-        <input name="password" type="password" autoComplete="current-password" required />
-      </label>
-      {error && (
-        <p role="alert" className="error">
-          {error}
-        </p>
-      )}
+      <PasswordField error={error} />
       <button type="submit" name="action" value="sign-in" disabled={running !== null}>
         {running === "sign-in" ? "Signing in…" : "Sign in"}
       </button>

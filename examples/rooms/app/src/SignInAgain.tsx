@@ -1,6 +1,7 @@
 import { type SubmitEvent, useRef, useState } from "react";
 import { contentOf, post } from "./api";
 import { auth, type Login } from "./auth";
+import { PasswordField } from "./PasswordField";
 
 /** A notice, and a dialog that replaces an expired session. It signs nobody out, so the lines and the outbox stay. */
 export function SignInAgain({ name }: Pick<Login, "name">) {
@@ -33,15 +34,7 @@ export function SignInAgain({ name }: Pick<Login, "name">) {
       </div>
       <dialog ref={dialog} aria-label="Sign in again" onClose={() => dialog.current?.querySelector("form")?.reset()}>
         <form className="credentials" onSubmit={submit}>
-          <label>
-            Password
-            <input name="password" type="password" autoComplete="current-password" required />
-          </label>
-          {error && (
-            <p role="alert" className="error">
-              {error}
-            </p>
-          )}
+          <PasswordField error={error} />
           <button type="submit" disabled={isBusy}>
             {isBusy ? "Signing in…" : "Sign in"}
           </button>
