@@ -82,6 +82,15 @@ BEGIN
     RETURN FOUND;
 END $$;
 
+-- Lock a team that must exist. The remedy ends the error's text.
+CREATE FUNCTION teams.require_team(team text, remedy text DEFAULT '; insert it into teams.teams') RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT teams.lock_team(team) THEN
+        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L%s', team, remedy);
+    END IF;
+END $$;
+
 -- Lock a user and all of that user's teams, and return their ids.
 CREATE FUNCTION teams.lock_teams_of(user_id text) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -111,9 +120,7 @@ END $$;
 -- Send a message to every device of a team, and return the outbox ids. No snapshot replaces it if it is refused.
 CREATE FUNCTION teams.send(team text, body text, headers jsonb DEFAULT NULL) RETURNS bigint[] LANGUAGE plpgsql AS $$
 BEGIN
-    IF NOT teams.lock_team(team) THEN
-        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L; insert it into teams.teams', team);
-    END IF;
+    PERFORM teams.require_team(team);
     RETURN roamcast.send_each(
         ARRAY(SELECT host FROM teams.members AS m JOIN teams.devices USING (user_id) WHERE m.team = send.team),
         body, headers => headers);
@@ -124,9 +131,7 @@ CREATE FUNCTION teams.put(team text, key text, value jsonb) RETURNS bigint LANGU
 DECLARE
     new_version bigint;
 BEGIN
-    IF NOT teams.lock_team(team) THEN
-        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L; insert it into teams.teams', team);
-    END IF;
+    PERFORM teams.require_team(team);
     UPDATE teams.teams SET version = version + 1 WHERE id = team RETURNING version INTO new_version;
     DELETE FROM teams.items AS i WHERE i.team = put.team AND i.key = put.key;
     IF value <> 'null' THEN
@@ -171,9 +176,7 @@ END $$;
 CREATE FUNCTION teams.add_member(team text, user_id text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM teams.lock_user(user_id);
-    IF NOT teams.lock_team(team) THEN
-        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L; insert it into teams.teams', team);
-    END IF;
+    PERFORM teams.require_team(team);
     INSERT INTO teams.members VALUES (team, user_id) ON CONFLICT DO NOTHING;
     IF FOUND THEN
         PERFORM teams.send_snapshot(host, ARRAY[team], false) FROM teams.devices AS d
@@ -185,9 +188,7 @@ END $$;
 CREATE FUNCTION teams.remove_member(team text, user_id text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM teams.lock_user(user_id);
-    IF NOT teams.lock_team(team) THEN
-        RAISE foreign_key_violation USING MESSAGE = format('there is no team %L, so nobody was removed', team);
-    END IF;
+    PERFORM teams.require_team(team, ', so nobody was removed');
     DELETE FROM teams.members AS m WHERE m.team = remove_member.team AND m.user_id = remove_member.user_id;
     IF FOUND THEN
         PERFORM roamcast.send_each(ARRAY(SELECT host FROM teams.devices AS d WHERE d.user_id = remove_member.user_id),
