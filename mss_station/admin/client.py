@@ -168,13 +168,7 @@ def look_up[T](path: Path, read: Callable[[], T]) -> T:
 
 def read_rights(path: Path, name: str) -> Json:
     """Return the `groups` of a host name, and whether it `is_listed` anywhere. It waits out a restart."""
-    pauses = _start_pauses(path)
-    while True:
-        try:
-            return _ask(path, {"command": "hosts rights", "name": name})
-        except ControlError, StationStarting:
-            if not next(pauses, False):
-                raise
+    return once_started(path, lambda: _ask(path, {"command": "hosts rights", "name": name}), also=(ControlError,))
 
 
 def await_catch_up(path: Path) -> None:
@@ -187,14 +181,17 @@ def await_catch_up(path: Path) -> None:
         pass
 
 
-def once_started[T](path: Path, request: Callable[[], T]) -> T:
-    """Return the result of `request`. Repeat it while the station in `path` is starting, up to `START_WAIT_S`."""
+def once_started[T](path: Path, request: Callable[[], T], also: tuple[type[Error], ...] = ()) -> T:
+    """Return the result of `request`. Repeat it while the station in `path` is starting, up to `START_WAIT_S`.
+
+    The errors `also` count as a start too.
+    """
     pauses = _start_pauses(path)
     while True:
         try:
             return request()
-        except StationStarting:
-            if not next(pauses, False):
+        except Error as error:
+            if not isinstance(error, (StationStarting, *also)) or not next(pauses, False):
                 raise
 
 

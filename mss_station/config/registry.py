@@ -31,6 +31,7 @@ from roamcast.mss_station.config.replacements import replaced_in_place
 from roamcast.mss_station.config.schema import HostRecord, StationRecord
 from roamcast.mss_station.config.settings import (
     FAILOVER,
+    LOGIN_EXEMPT,
     ORDERED_PAIRS,
     SETTINGS,
     Kind,
@@ -439,6 +440,10 @@ class ConfigRegistry:
     def host_set(self, names: Iterable[str]) -> Container[int]:
         """Return the numbers of the hosts that host names, @groups or '*' stand for, now and after later changes."""
         return HostSet(names, self._hosts, self.topic_registry.host_groups)
+
+    def login_exempt(self) -> Container[int]:
+        """Return the numbers of the hosts that may attach without a pass."""
+        return self.host_set(self.host_lists[LOGIN_EXEMPT])
 
     def rivals(self, record: HostRecord) -> list[HostRecord]:
         """Return the hosts of other names, including revoked ones, that have the number or the key of `record`."""

@@ -13,7 +13,6 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.host_report import HostReport, WaitingMessage
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
-from roamcast.mss_station.config.settings import LOGIN_EXEMPT
 from roamcast.mss_station.errors import HostRevoked, NotFound, UsageError
 from roamcast.mss_station.requests.answers import PAGE_DEFAULT, PAGE_MAX
 from roamcast.mss_station.runtime.engine import Engine
@@ -100,7 +99,7 @@ class HostStatusRequests:
             "known_at": _time(contact.noted_at),
             "known_age_s": _age(contact.noted_at, report.wall),
             "is_first_hand": slot == self._own.slot,
-            "needs_login": host.number not in self._registry.host_set(self._registry.host_lists[LOGIN_EXEMPT]),
+            "needs_login": host.number not in self._registry.login_exempt(),
             "may_lag": bool(core.is_joining or core.is_isolated or core.standing.cause.stops_replication),
         }
 

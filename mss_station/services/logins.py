@@ -49,7 +49,7 @@ class Logins:
             self._ends[owner.number] = end
             return None
         registry = self._registry
-        if owner.number in registry.host_set(registry.host_lists[LOGIN_EXEMPT]):
+        if owner.number in registry.login_exempt():
             return None
         if not login:  # a pass that ends is routine, but this may be a backend that an operator has overlooked
             is_backend = owner.number in registry.host_set([GROUP_PREFIX + BACKEND])
@@ -59,9 +59,9 @@ class Logins:
 
     def _end_lapsed(self) -> None:
         registry, engine = self._registry, self._engine
-        if EVERYBODY in (names := registry.host_lists[LOGIN_EXEMPT]):
+        if EVERYBODY in registry.host_lists[LOGIN_EXEMPT]:
             return
-        now, exempt = engine.wall(), registry.host_set(names)
+        now, exempt = engine.wall(), registry.login_exempt()
         for channel, number in engine.core.attached_hosts():
             if self._ends.get(number, 0) <= now and number not in exempt:
                 engine.hosts.end_session(cast(bytes, channel))
