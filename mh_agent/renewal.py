@@ -60,7 +60,7 @@ class Renewal:
 
     @property
     def problem(self) -> str | None:
-        """What keeps the agent from getting a pass."""
+        """The reason why the agent gets no pass, if there is one."""
         if self.is_sign_in_required:
             return SIGN_IN + self._refusal
         return self._failure or (RENEWING if self._driver.core.is_lapsed else None)

@@ -9,7 +9,7 @@ from roamcast.mh_agent import SignInRequired
 
 @dataclass
 class Login:
-    """What a device keeps after a sign-in. Save it whenever `refresh_token` changes."""
+    """The data that a device keeps after a sign-in. Save it whenever `refresh_token` changes."""
 
     service: str
     token_endpoint: str

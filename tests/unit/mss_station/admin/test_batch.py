@@ -13,6 +13,7 @@ import pytest
 from roamcast.mss_station import Admin, InvalidHosts, KeyFileError, NewHost
 from roamcast.mss_station.admin import client, credential_folder
 from roamcast.mss_station.cli import main
+from roamcast.mss_station.config import stored
 from roamcast.mss_station.requests.offline import StoppedStation, stopped_station
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.identity.credential import read_credential
@@ -68,6 +69,14 @@ def test_the_command_enrols_a_table_and_can_be_repeated(
     assert main(["host-groups", "drop", str(admin.path), "crew", "--file", str(tmp_path / "fleet.csv")]) == 0
     assert main(["hosts", "revoke", str(admin.path), "--file", str(tmp_path / "fleet.csv")]) == 0
     assert admin.groups.get("crew").hosts == () and all(host.revoked for host in admin.hosts.list())
+
+
+def test_a_repeated_enrolment_reads_no_other_member(admin: Admin, out: Path, monkeypatch) -> None:
+    admin.hosts.enrol_many([NewHost(name, groups=["crew"]) for name in ("ann", "bob")], out)
+    read, read_entries = set(), stored.read_entries
+    monkeypatch.setattr(stored, "read_entries", lambda *args: read.update(found := read_entries(*args)) or found)
+    assert admin.hosts.enrol("ann", out=out / "ann.toml", groups=["crew"]).warnings == ()
+    assert {key for key in read if key.startswith("groups/crew/")} == {"groups/crew/ann"}
 
 
 def test_a_repeated_enrolment_restores_no_membership(admin: Admin, out: Path) -> None:

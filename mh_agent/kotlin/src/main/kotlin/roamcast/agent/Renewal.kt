@@ -48,7 +48,7 @@ internal class Renewal(
 
     val isSignInRequired: Boolean get() = schedule.isSignInRequired
 
-    /** What keeps the callback from bringing a pass. */
+    /** The reason why the callback brings no pass, if there is one. */
     val problem: String? get() = if (isSignInRequired) SIGN_IN else failure
 
     /** The cause and the remedy of a lapse. No pass would help a host that has ended, or whose key is refused. */
