@@ -7,13 +7,17 @@
 -- view interval_bounds
 -- One row for each boundary between intervals: an acknowledgement, with its time `wall`, or a send, with the message's
 -- `number`. `position` is how far the client had come in the session. Each session also has a row with neither, before
--- all positions, at which its first interval begins.
+-- all positions, at which its first interval begins, and one at the end of its final stretch.
 SELECT client, epoch, cursor AS position, wall, CAST(NULL AS BIGINT) AS number, stretch_start FROM {{ ref('acks') }}
 UNION ALL
 SELECT client, {{ epoch_of('place') }}, {{ position_of('place') }}, NULL, number, NULL
 FROM {{ ref('sends') }} WHERE place >= 0
 UNION ALL
 SELECT client, epoch, {{ -PLACE_ZERO }}, NULL, NULL, NULL FROM {{ ref('logged_sessions') }}
+{% if any('final_stretches') %}
+UNION ALL
+SELECT client, epoch, high, NULL, NULL, low FROM {{ ref('final_stretches') }}
+{% endif %}
 {% if any('journal_rows') %}
 UNION ALL
 SELECT DISTINCT client, {{ epoch_of('place') }}, {{ -PLACE_ZERO }}, NULL, NULL, NULL FROM {{ ref('journal_rows') }}

@@ -3,7 +3,7 @@
 -- table acks
 -- One row for each position (`cursor`) that a client has acknowledged in a session, with the earliest event that shows
 -- it. The HELLO that begins a session acknowledges the position that it reports for the previous session (`is_hello`).
--- If one of `stretches` ends at that position, `stretch_start` is its `low`.
+-- If the stretch of an `ack` event ends at that position, `stretch_start` is its `low`.
 SELECT client, epoch, cursor, station, wall, seg, off, is_hello, stretch_start
 FROM (
     SELECT *, row_number() OVER (PARTITION BY client, epoch, cursor ORDER BY wall, is_hello, seg > 0, station, seg, off)

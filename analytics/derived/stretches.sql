@@ -4,11 +4,36 @@
 -- entries that the station had put into frames there. `claims` derives the same from the order and the subscriptions.
 -- A delivery is counted if the two agree, and is otherwise inferred.
 
+-- view ended_sessions
+-- One row for each `unacked` event that is new or carried, with how far its session is `acked` by all evidence.
+SELECT s.client, s.acked, s.reported, s.left_at, u.*
+FROM {{ ref('unacked_events') }} u
+JOIN {{ ref('clients') }} c ON c.host = u.host AND c.incarnation = u.incarnation
+JOIN {{ ref('sessions') }} s ON s.client = c.client AND s.epoch = u.epoch AND s.station = u.station
+WHERE u.wall >= {{ unaudited_from }} OR u.seg = 0
+
+-- table final_stretches if any('unacked_events')
+-- One row for each ended session of which a later HELLO or resume token reports further positions. They form a stretch,
+-- whose `wall` is the time of the last evidence for it. The frames beyond it may never have arrived, and are ignored.
+WITH reached AS (
+    SELECT u.client, u.epoch, u.station, u.cursor AS low, least(u.last, u.acked) AS high, u.last, u.entries,
+        greatest(u.wall, u.left_at, a.wall, {{ unaudited_from }}) AS wall, u.seg, u.off
+    FROM {{ ref('ended_sessions') }} u
+    LEFT JOIN {{ ref('acks') }} a ON a.client = u.client AND a.epoch = u.epoch AND a.cursor = u.reported
+    WHERE u.cursor < least(u.last, u.acked))
+SELECT client, epoch, station, low, high, count(term) AS count,
+    CAST(coalesce(sum(term), 0) % {{ DIGEST_MODULUS }} AS BIGINT) AS digest, wall, seg, off
+FROM reached LEFT JOIN (
+    SELECT client, epoch, seg, off, pair_value AS term FROM {{ pairs('reached', 'entries') }} p
+    WHERE last - pair_slot BETWEEN low + 1 AND high) terms USING (client, epoch, seg, off)
+GROUP BY client, epoch, station, low, high, wall, seg, off
+
 -- view stretches
 -- One row for each stretch that this night compares, with the positions above `low`, up to and including `high`.
 SELECT client, epoch, station, cursor - span AS low, cursor AS high, count, digest, wall, seg, off
 FROM {{ ref('ack_events') }} JOIN {{ ref('clients') }} USING (host, incarnation)
 WHERE {{ is_compared() }}
+{% if any('final_stretches') %}UNION ALL SELECT * FROM {{ ref('final_stretches') }}{% endif %}
 
 -- view stretch_claims
 -- One row for each claim within a stretch, which ends at the position `high`, with its part of the digest.
@@ -16,7 +41,7 @@ SELECT client, epoch, station, stretch_end AS high, position, place, id, message
     {{ entry_hash('position', 'id') }} AS digest
 FROM {{ ref('claims') }} WHERE stretch_end IS NOT NULL
 
--- table differing_sessions if any('ack_events')
+-- table differing_sessions if any('ack_events') or any('final_stretches')
 -- One row for each session in which the sums over all stretches differ from those of their claims. Deliveries are thus
 -- summed up where they are stored, and only these sessions are compared stretch by stretch.
 SELECT client, epoch, station
@@ -173,7 +198,7 @@ WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
 
 -- view inferred_claims
 -- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or
--- 'older_station' if the station's release logs no counts, or 'no_count' if no `ack` event with a count covers it.
+-- 'older_station' if the station's release logs no counts, or 'no_count' if it is in no stretch.
 -- In the log of a later release, only the acknowledgement of a session's opening has a `span` of 0.
 SELECT c.client, c.epoch, c.station, c.position, c.id, if(c.position <= o.cursor, 'older_station', 'no_count') AS reason
 FROM {{ ref('counted_claims') }} c
@@ -191,6 +216,17 @@ JOIN {{ ref('differing_stretches') }} d
 WHERE NOT c.is_expired AND d.reason IS NOT NULL
 {% endif %}
 
--- query inferred_counts
+-- table inferred_totals
+-- One row for each client and reason, with the number of those deliveries, and of the ones that no journal shows.
+SELECT client, reason, count(*) AS count, {{ 'count(*) - count(j.id)' if any('journals') else 'count(*)' }} AS unchecked
+FROM {{ ref('inferred_claims') }}
+{% if any('journals') %}LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('journal_rows') }}) j USING (client, id){% endif %}
+GROUP BY client, reason
+
+-- query inferred_counts if any('inferred_totals')
 -- One row for each reason for which some of the day's deliveries are inferred.
-SELECT reason, count(*) AS count FROM {{ ref('inferred_claims') }} GROUP BY reason ORDER BY reason
+SELECT reason, CAST(sum(count) AS BIGINT) AS count FROM {{ ref('inferred_totals') }} GROUP BY reason ORDER BY reason
+
+-- query unchecked_counts if any('inferred_totals')
+-- One row for each client and reason for which neither a count nor a journal confirms some of the day's deliveries.
+SELECT client, reason, unchecked FROM {{ ref('inferred_totals') }} WHERE unchecked > 0

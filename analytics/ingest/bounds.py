@@ -107,6 +107,7 @@ TUPLES: Mapping[str, tuple[int, ...]] = dict.fromkeys(("stamp", "spool", "vector
     "closed": (SLOT_MAX, SLOT_MAX, N_MAX),
     "ended_topics": (_topic[1],),
     "numbers": (BOUNDS["number"][1],),
+    "entries": (BOUNDS["span"][1], BOUNDS["digest"][1]),
 }
 """The columns that are flat lists of tuples, with the highest valid tuple. Other lists hold one n per slot."""
 
@@ -154,7 +155,7 @@ def _valid_rows(event: str, columns: Columns) -> Flags:
 def _valid_lists(name: str, values: Any, lengths: Any) -> Flags:
     most: Any = N_MAX
     width = len(TUPLES.get(name, (N_MAX,)))
-    good: Flags = (lengths <= width * (N_MAX if name in ("spool", "numbers") else SLOT_MAX + 1)) & (
+    good: Flags = (lengths <= width * (N_MAX if name in ("spool", "numbers", "entries") else SLOT_MAX + 1)) & (
         lengths % width == 0
     )
     if name in TUPLES:

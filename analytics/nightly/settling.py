@@ -32,6 +32,7 @@ CARRIED_EVENTS = (
     events.TOKEN,
     events.DUPLICATE,
     events.ACK,
+    events.UNACKED,
     events.MEMBER,
     events.CLOSED,
     events.LOSSY,

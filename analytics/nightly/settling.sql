@@ -389,6 +389,15 @@ SELECT station, wall, client, epoch, opening
 FROM {{ ref('kept_sessions') }} ANTI JOIN {{ ref('acks') }} USING (client, epoch) WHERE seen
 ORDER BY client, epoch, station
 
+-- query carried_unacked if any('unacked_events')
+-- One row for each ended session whose host may yet report more of its frames, as an `unacked` event.
+SELECT station, wall, client, epoch, greatest(cursor, acked) AS cursor, last, entries
+FROM {{ ref('ended_sessions') }} u
+SEMI JOIN {{ ref('client_starts') }} l ON l.client = u.client AND l.is_active
+ANTI JOIN {{ ref('logged_sessions') }} n ON n.client = u.client AND n.epoch > u.epoch AND n.seen
+WHERE last > acked
+ORDER BY client, epoch, station
+
 -- query carried_member
 -- One row for each `member` event. Enrolments, expiries and departures are carried until the host is forgotten.
 SELECT station, wall, client, what, base FROM {{ ref('members') }} ORDER BY client, station, wall, what

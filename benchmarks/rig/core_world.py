@@ -29,6 +29,7 @@ from roamcast.middleware.model.host_frames import (
     Welcome,
 )
 from roamcast.middleware.model.rows import HostId, Kind, Row, SpoolItem
+from roamcast.middleware.model.sent_entries import record_frame
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.topics import Topics
@@ -101,7 +102,10 @@ class CoreStation:
     def _encoded(self, effect: Any) -> tuple[Effect, bytes]:
         match effect:
             case Deliver(_, prev, last, entries):
-                return effect, encode_msg(prev, last, [(position, self._item(held)) for position, held in entries])
+                encoded: list[tuple[int, int, int]] = []
+                data = encode_msg(prev, last, [(at, self._item(held)) for at, held in entries], encoded=encoded)
+                record_frame(effect.records, last, encoded)
+                return effect, data
             case SendHost(_, down):
                 return effect, encode_down(down)
             case SendPeer(_, frame) | Broadcast(frame):

@@ -72,7 +72,7 @@ from roamcast.middleware.custody.migration import Migration
 from roamcast.middleware.custody.replay import spool_in_flight
 from roamcast.middleware.custody.sessions import Sessions
 from roamcast.middleware.custody.takeovers import Takeovers
-from roamcast.middleware.model.delivery_log import ACK, HANDOFF
+from roamcast.middleware.model.delivery_log import ACK, HANDOFF, NO_COUNT
 from roamcast.middleware.model.effects import Reject, SendPeer
 from roamcast.middleware.model.host_state import Stage
 from roamcast.middleware.model.rows import HostId, Kind, SpoolItem, enrolling_slot, merged
@@ -194,7 +194,7 @@ class Handoff:
             self.sessions.confirm(record)
             cursor = request.cursor - stream.shift
             if cursor > stream.acked_cursor:
-                station.log(ACK, *record.host_id, request.last_epoch, request.cursor, *stream.final_stretch(cursor))
+                station.log(ACK, *record.host_id, request.last_epoch, request.cursor, *NO_COUNT)
         stream.set_final_cursor(cursor, station.table.vector_at(cursor))
         writes: list[Write] = station.spools.trim(record, cursor)
         if asker != station.own:

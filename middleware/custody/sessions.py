@@ -38,15 +38,15 @@ from roamcast.middleware.model.host_frames import (
 )
 from roamcast.middleware.model.host_state import EndedSub, HostProgress, Stage
 from roamcast.middleware.model.rows import HostId, Kind, Vector, covers
+from roamcast.middleware.model.sent_entries import SentEntries
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.writes import PutRecord, Write
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.contenders import after_session
 from roamcast.middleware.state.host_rules import join_payload
-from roamcast.middleware.state.log_events import log_ended, log_session
+from roamcast.middleware.state.log_events import log_ended, log_session, unacked_events
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.refusals import skipped_refusals
-from roamcast.middleware.state.sent_entries import SentEntries
 from roamcast.middleware.state.session import HostSession, Pages, SentBefore
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, vector_pairs
@@ -375,7 +375,8 @@ class Sessions:
         self.downlink.remove(session)
         self.backpressure.forget(session)
         del station.channels[session.channel]
-        record.stream.stop_at(session.sent, session.entries)
+        record.stream.stop_at(session.sent)
+        station.out += unacked_events([session])
         record.detach(session.last_received_at, station.now, station.wall)
         station.detached.append(record.host_id.number)
         station.touched[record] = station.moved[record.host_id.number] = None

@@ -22,7 +22,6 @@ from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.effects import Channel, Deliver
 from roamcast.middleware.model.rows import FAMILIES_FROM, Kind, Row, SpoolItem, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.record import Record
-from roamcast.middleware.state.sent_entries import record_frame
 from roamcast.middleware.state.session import HostSession, Transfer
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import in_flight, pending_entries
@@ -165,7 +164,7 @@ class Downlink:
             self._serve_due(end)
         for effect in out[first:]:
             if type(effect) is Deliver:
-                record_frame(effect.entries, [sessions[channel].entries for channel in effect.channels])
+                effect.records = [sessions[channel].entries for channel in effect.channels]
                 self.receivers.append(effect.channels)
 
     def _serve_due(self, end: int) -> None:

@@ -34,6 +34,9 @@ SESSION = "session"
 ACK = "ack"
 """A host acknowledged its stream up to position `c`. The station's frames had `count` entries at the last `span` of
 these positions, and `digest` is the sum of their `entry_hash`."""
+UNACKED = "unacked"
+"""A session has ended whose frames had reached position `last`, and were acknowledged up to `c`. `entries` has a pair
+for each entry in between: its distance from `last`, and its `entry_hash`."""
 MEMBER = "member"
 """A host was enrolled or left, or its custody expired."""
 HANDOFF = "handoff"
@@ -231,6 +234,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     },
     ASKED: {"slot": INT, "n": INT},
     REPORTED: {"slot": INT, "n": INT, "host": INT, "incarnation": WORD, "outcome": INT, "numbers": INTS},
+    UNACKED: {"host": INT, "incarnation": WORD, "e": INT, "c": INT, "last": INT, "entries": INTS},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 
@@ -270,7 +274,7 @@ ACK_COUNT = ("span", "count", "digest")
 UNCOUNTED_ACK = {name: kind for name, kind in EVENTS[ACK].items() if name not in ACK_COUNT}
 """The columns of `ACK` up to release 0.5.0. Readers take the others as 0."""
 NO_COUNT = (-1, 0, 0)
-"""The `span`, `count` and `digest` of an `ACK` for which the station has no record of its frames."""
+"""The `span`, `count` and `digest` of an `ACK` without a count of its own."""
 DIGEST_MODULUS = (1 << 31) - 1
 """A prime that is small enough for a product of two remainders to fit into an integer of SQL."""
 SLOT_FACTOR = 1_327_217_885

@@ -11,12 +11,13 @@ A list may begin with UACKs of messages that are durable already. A driver shoul
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from roamcast.middleware.model.delivery_log import Logged
 from roamcast.middleware.model.host_frames import DownFrame, LiveMsg
 from roamcast.middleware.model.rows import Row, SpoolItem
+from roamcast.middleware.model.sent_entries import SentEntries
 from roamcast.middleware.model.station_frames import PeerFrame
 from roamcast.middleware.model.writes import Write
 
@@ -49,6 +50,8 @@ class Deliver:
     skipped: tuple[tuple[int, int, int], ...] = ()
     clock: int = 0
     """With `skipped`, as in `Msg`. Either all of the channels have a resume token or none has."""
+    records: Sequence[SentEntries] = field(default=(), compare=False, repr=False, kw_only=True)
+    """The records of the channels' sessions. Pass them to `record_frame` with what has been encoded."""
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 
 from roamcast.middleware.model.delivery_log import (
     ACK,
@@ -19,11 +19,13 @@ from roamcast.middleware.model.delivery_log import (
     ORDER,
     SESSION,
     SUBSCRIBED,
+    UNACKED,
     Logged,
 )
 from roamcast.middleware.model.host_state import HostProgress, HostState
 from roamcast.middleware.model.rows import MessageId, Row, entry
 from roamcast.middleware.state.record import Record
+from roamcast.middleware.state.session import HostSession
 from roamcast.middleware.state.station import StationState
 from roamcast.middleware.state.stream import base_of, subs_after
 
@@ -63,6 +65,17 @@ def log_session(station: StationState, record: Record, last_epoch: int, cursor: 
     spool = [number for entry in record.spool for number in (entry.item.slot, entry.item.n)]
     base, at = base_of(station, record), record.stream.base_cursor
     station.log(SESSION, *record.host_id, record.session_epoch, at, last_epoch, cursor, gap, base, spool)
+
+
+def unacked_events(sessions: Iterable[HostSession]) -> list[Logged]:
+    """Return an event for each of these ending sessions whose host has not acknowledged all of its frames."""
+    # Suppose that a station leaves m out of a frame, and that the host receives the frame and moves before it has
+    # acknowledged it. Its next session begins after m, so no `ack` event of either station has a count that lacks m.
+    return [
+        Logged(UNACKED, (*session.host_id, session.epoch, sent.acked, sent.last, sent.listed()))
+        for session in sessions
+        if (sent := session.entries).last > sent.acked
+    ]
 
 
 def log_inherited(station: StationState, row: Row, update: HostProgress, before: HostState) -> None:

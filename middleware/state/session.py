@@ -12,8 +12,8 @@ from typing import NamedTuple
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import PAGES_AHEAD
 from roamcast.middleware.model.rows import HostId, MessageId, Vector
+from roamcast.middleware.model.sent_entries import SentEntries
 from roamcast.middleware.state.record import Record
-from roamcast.middleware.state.sent_entries import SentEntries
 
 
 @dataclass(slots=True)

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from roamcast.middleware.model.delivery_log import NO_COUNT
 from roamcast.middleware.model.rows import Vector, raised
-from roamcast.middleware.state.sent_entries import SentEntries
 
 
 @dataclass(slots=True)
@@ -31,8 +29,6 @@ class StreamState:
     """An upper bound of the positions sent, once the session has ended. Until then, see `HostSession.sent`."""
     sent_before: int = 0
     """The highest log position sent in earlier sessions of this stay."""
-    unacknowledged: SentEntries | None = None
-    """The entries that were in flight when the session ended. The host's next HELLO may still acknowledge them."""
 
     # ---- changed by `state.stream` ----
     skip_to: int | None = None
@@ -59,19 +55,9 @@ class StreamState:
         """Include the acknowledged position in the record's next image."""
         self.base_cursor = self.acked_cursor
 
-    def stop_at(self, sent: int, entries: SentEntries | None = None) -> None:
+    def stop_at(self, sent: int) -> None:
         """Note that the session has ended, and has sent nothing beyond the position `sent`."""
         self.last_sent = sent
-        self.unacknowledged = entries if sent > self.acked_cursor else None
-
-    def final_stretch(self, cursor: int) -> tuple[int, int, int]:
-        """Return `SentEntries.acknowledge` for the `cursor` that a HELLO reports of the ended session.
-
-        Positions that were never sent get no count, so that a host's false report cannot accuse the station.
-        """
-        if self.unacknowledged is None or cursor > self.last_sent:
-            return NO_COUNT
-        return self.unacknowledged.acknowledge(cursor)
 
     def set_final_cursor(self, cursor: int, vector: Vector) -> None:
         """Take `cursor` as the host's final position. `vector` is DELIV there, which any station can interpret."""
@@ -82,7 +68,6 @@ class StreamState:
         """Omit the entries of `vector`, which have been copied to the spool. No position beyond `sent` was sent."""
         self.base = raised(self.base, vector)
         self.last_sent = self.sent_before = sent
-        self.unacknowledged = None
 
     def extend_past(self, vector: Vector) -> None:
         """Count the entries of `vector` among those that the host may have received or sent."""

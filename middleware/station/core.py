@@ -63,7 +63,7 @@ from roamcast.middleware.peer_link.effects import StreamCounters
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.contact import without_contact
 from roamcast.middleware.state.host_rules import without_subscriptions
-from roamcast.middleware.state.log_events import begin_log, log_enrolled
+from roamcast.middleware.state.log_events import begin_log, log_enrolled, unacked_events
 from roamcast.middleware.state.quotas import Quotas
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.restatement import Restatement
@@ -677,6 +677,10 @@ class StationCore:
         if self.joining_station is None:
             self.failover.stop()
             self.sessions.reports.hurry()
+
+    def final_events(self) -> list[Logged]:
+        """Return the delivery log's events for the open sessions. A driver logs them when it gives up this core."""
+        return unacked_events(self.station.channels.values())
 
     # ---- admission of messages ----
 

@@ -23,6 +23,7 @@ from roamcast.middleware.model.effects import (
 )
 from roamcast.middleware.model.host_frames import Uack
 from roamcast.middleware.model.rows import MessageId, Row, SpoolItem
+from roamcast.middleware.model.sent_entries import record_frame
 from roamcast.middleware.model.station_frames import (
     AdoptPart,
     Body,
@@ -165,7 +166,9 @@ class Dispatcher:
         entries = self._with_placeholders(self._encoded(effect.entries))
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(entries) * len(effect.channels))
-        data = encode_msg(effect.prev, effect.last, entries, skipped=effect.skipped, clock=effect.clock)
+        encoded: list[tuple[int, int, int]] = []
+        data = encode_msg(effect.prev, effect.last, entries, effect.skipped, effect.clock, encoded)
+        record_frame(effect.records, effect.last, encoded)
         self._hosts.deliver(cast(Sequence[bytes], effect.channels), data, effect.prev)
 
     def _send_host(self, effect: SendHost) -> None:

@@ -221,6 +221,12 @@ class Engine:
             self._live.tick_ended(self.clock.now(), has_committed=bool(tick.writes))
             if self._stop_at is not None and self._primed and self.core.has_flushed:
                 self.loop.stop()
+        self._log_open_sessions()
+
+    def _log_open_sessions(self) -> None:
+        """Log the unacknowledged frames of the sessions that end with the current core."""
+        self._log.stage(self.core.final_events(), commits=False)
+        self._log.end_tick(committed=True, commits=False)
 
     def stop(self, *, flush: bool) -> None:
         """Make `run` return. Safe from any thread or a signal handler.
@@ -704,6 +710,7 @@ class Engine:
         self._move = Move(self.core.advertised_stations or self._move.stations)
         if self._primed:
             self._standing = self.core.standing
+        self._log_open_sessions()
         self._discard(rolled_back=rolled_back)
         image = self._store.load(with_lan=rolled_back)  # otherwise the replicator keeps its state
         for participant in self._participants:  # first, because the new core reads the registry

@@ -25,6 +25,7 @@ _ACK_HEAD: Final = b"\x83\x02"
 _TOKEN_ACK_HEAD: Final = b"\x84\x02"
 _MSG_HEAD: Final = b"\x84\x09"
 _PAGE_HEAD: Final = b"\x84\x18\x63"
+_UINT8_HEAD: Final = 0x18
 _UINT64_HEAD: Final = 0x1B
 _SMALL: Final = [dumps(n) for n in range(256)]
 
@@ -56,6 +57,7 @@ def encode_msg(
     entries: Sequence[tuple[int, bytes]],
     skipped: Sequence[tuple[int, int, int]] = (),
     clock: int = 0,
+    encoded: list[tuple[int, int, int]] | None = None,
 ) -> bytes:
     """Build a MSG frame from encoded items.
 
@@ -65,6 +67,7 @@ def encode_msg(
         entries: (position, encoded item) of the recipients' messages in (prev, last], in ascending order.
         skipped: as in `Msg`; only for sessions with a resume token.
         clock: as in `Msg`; only for sessions with a resume token.
+        encoded: a list that receives the (position, slot, n) of each entry, with the id read from the item's bytes.
     """
     parts = [_MSG_HEAD, dumps(prev), dumps(last), array_head(2 * len(entries))]
     at = prev
@@ -73,6 +76,13 @@ def encode_msg(
         parts.append(_SMALL[step] if 0 < step < 256 else dumps(step))
         parts.append(item)
         at = position
+        if encoded is not None:
+            slot, n = item[1], item[2]
+            if slot >= _UINT8_HEAD:
+                slot, n = Reader(item, 1).integers(2)
+            elif n >= _UINT8_HEAD:
+                n = int.from_bytes(item[3 : 3 + (1 << n - _UINT8_HEAD)])
+            encoded.append((position, slot, n))
     data = b"".join(parts)
     ensure(
         len(entries) <= limits.MSG_ENTRIES_MAX and len(data) <= limits.MSG_BYTES_MAX,

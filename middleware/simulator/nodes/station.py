@@ -28,6 +28,7 @@ from roamcast.middleware.model.effects import (
     SlotGiven,
 )
 from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
+from roamcast.middleware.model.sent_entries import record_frame
 from roamcast.middleware.model.settings import Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.timeline import RUN_IDS, Run
@@ -548,6 +549,7 @@ class StationNode:
                 frame = Msg(prev, last, tuple((position, decode_item(item)) for position, item in held), skipped, clock)
                 if self.check_delivery is not None and self.core is not None:
                     self.check_delivery(self.core, [self._channels[channel].host for channel in channels], frame)
+                record_frame(effect.records, last, [(position, item.slot, item.n) for position, item in frame.entries])
                 for channel in channels:
                     if channel not in self._full:
                         self._send_host(channel, self._as_of_now(frame))

@@ -70,4 +70,4 @@ def test_positions_that_were_never_sent_are_refused_or_not_counted(tmp_path, is_
             assert item.number > 3
             acknowledge(bob, 2, position)
         report = assert_audit_is_clean(group, tmp_path / "uploaded")
-    assert inferred(report) == {"no_count": item.number - 1}
+    assert inferred(report) == {"no_count": item.number - 3}  # the two that were sent are counted

@@ -14,6 +14,7 @@ import pytest
 from roamcast.middleware.causal_broadcast import CausalDelivery
 from roamcast.middleware.custody.arrival import Arrival
 from roamcast.middleware.delivery.downlink import Downlink, Entries
+from roamcast.middleware.model.effects import Deliver
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.rows import TOPIC_KINDS, Item, Kind, Row, entry, raised
 from roamcast.middleware.model.writes import PutRow
@@ -30,7 +31,7 @@ from tests.soak.histories.truth import Harm, Truth
 IN_LOGS = ("skip", "repeat", "swap")
 """A session begins after a pending message or before an acknowledged one, or an entry is ordered before its cause."""
 IN_FRAMES = ("skip in a frame", "repeat in a frame", "swap in a frame")
-"""The station logs the right order and builds a wrong frame. Its count shows that."""
+"""The station logs the right order and builds a wrong frame, in its core or in its driver. Its count shows that."""
 AFTER_COUNT = ("skip after the count", "repeat after the count", "swap after the count")
 """A frame changes after the station has counted it. Only a journal shows that."""
 
@@ -168,6 +169,7 @@ class Fault:
 
     def _patch_frames(self, patch: pytest.MonkeyPatch) -> None:
         emit, send, persist = Downlink._emit, StationNode._send_host, StationState.persist
+        perform = StationNode._perform
         payloads: dict[Entry, bytes] = {}  # within a tick, a payload may be evicted and not yet on the disk
 
         def persisting(station: StationState, *writes: Any) -> None:
@@ -186,6 +188,21 @@ class Fault:
                     channels = [other for other in channels if other != channel]
             emit(downlink, channels, prev, last, entries)
 
+        def performing(node: StationNode, effect: Any) -> None:
+            if isinstance(effect, Deliver):
+                items = [decode_item(each.item or payloads[each.slot, each.n]) for _, each in effect.entries]
+                for channel in effect.channels:
+                    session = node.core.station.channels.get(channel)
+                    changed = session and self._changed(IN_FRAMES, session, effect.last, list(effect.entries), items)
+                    if changed is not None:
+                        perform(node, replace(effect, channels=[channel], entries=changed, records=[session.entries]))
+                        effect = replace(
+                            effect,
+                            channels=[other for other in effect.channels if other != channel],
+                            records=[other for other in effect.records if other is not session.entries],
+                        )
+            perform(node, effect)
+
         def sending(node: StationNode, channel: Any, frame: Any) -> None:
             if isinstance(frame, Msg) and (session := node.core.station.channels.get(channel)):
                 items = [item for _, item in frame.entries]
@@ -194,7 +211,10 @@ class Fault:
             send(node, channel, frame)
 
         patch.setattr(StationState, "persist", persisting)
-        patch.setattr(Downlink, "_emit", emitting)
+        if self._run._seed % 2:
+            patch.setattr(StationNode, "_perform", performing)
+        else:
+            patch.setattr(Downlink, "_emit", emitting)
         patch.setattr(StationNode, "_send_host", sending)
 
     def _changed(self, kinds: Sequence[str], session: Any, last: int, entries: list, items: list[Item]) -> list | None:

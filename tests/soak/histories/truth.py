@@ -7,14 +7,15 @@ import lzma
 from collections import defaultdict
 from dataclasses import asdict, dataclass
 from functools import cached_property
+from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import ACK, CLOSED, ENDED, EVENTS, GIVEN, ORDER, SESSION
-from roamcast.middleware.model.rows import STATION_KINDS, Kind, wildcard_of
+from roamcast.middleware.model.delivery_log import ACK, CLOSED, ENDED, EVENTS, GIVEN, ORDER, SESSION, TOKEN, UNACKED
+from roamcast.middleware.model.rows import STATION_KINDS, Kind, entry, wildcard_of
 from tests.soak.histories.simulation import Client, Entry, Place, Receipt
 from tests.unit.analytics import audit_events
 
@@ -153,9 +154,36 @@ class Truth:
         return min(reports, key=lambda each: each.wall, default=None)
 
     def count_of(self, client: Client, place: Place) -> Event | None:
-        """Return the `ack` event whose count covers a place."""
+        """Return the event by which a count covers a place, and the host has come that far.
+
+        For an `unacked` event, that is the later of the event itself and the host's report. No night compares it if it
+        follows the day of that report, or if the host has expired in between.
+        """
         own = (each for each in self.events[ACK] if (each.client, each.e) == (client, place[0]))
-        return next((each for each in own if each.c - getattr(each, "span", 0) < place[1] <= each.c), None)
+        if ack := next((each for each in own if each.c - getattr(each, "span", 0) < place[1] <= each.c), None):
+            return ack
+        ends = (each for each in self.events[UNACKED] if (each.client, each.e) == (client, place[0]))
+        end = next((each for each in ends if each.c < place[1] <= each.last), None)
+        report = end and (self.acknowledgement(client, place) or self._token_report(end, place[1]))
+        if not report or end.wall // DAY > report.wall // DAY:
+            return None
+        has_expired = any(each.gap for each in self.events[SESSION] if (each.client, each.le) == (client, end.e))
+        return (
+            None if has_expired and end.wall // DAY < report.wall // DAY else max(end, report, key=attrgetter("wall"))
+        )
+
+    def _token_report(self, end: Event, position: int) -> Event | None:
+        """Return the first sign of a session whose token covers a position of an ended one for good."""
+        order = [each for each in self.events[ORDER] if each.station == end.station and each.position <= position]
+        later = [each for each in self.events[SESSION] if each.client == end.client and each.e > end.e]
+        seen = [each for each in later if self.reports(each.client, each.e)]
+        if position <= 0 or not seen or seen[0].le != end.e or seen[0].gap:
+            return None
+        tokens = [each.given for each in self.events[TOKEN] if (each.client, each.e) == (end.client, seen[0].e)]
+        vectors = [*tokens, *(each.base for each in seen)]
+        if not tokens or any(entry(vector, each.slot) < each.n for vector in vectors for each in order):
+            return None
+        return min(self.reports(end.client, seen[0].e), key=attrgetter("wall"))
 
     def is_in_journal(self, client: Client, place: Place) -> bool:
         """Return whether one segment of the client's journal has deliveries on both sides of a place."""

@@ -13,6 +13,7 @@ from roamcast.middleware.model import effects as fx
 from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry
 from roamcast.middleware.model.host_frames import Msg, RetainedPage, UpFrame
 from roamcast.middleware.model.rows import Kind, Row, entry
+from roamcast.middleware.model.sent_entries import record_frame
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.model.station_frames import DataBatch, PeerFrame
 from roamcast.middleware.model.timeline import RUN_IDS
@@ -185,6 +186,7 @@ class Net:
                     (position, decode_item(holder.item or self._load(slot, holder.slot, holder.n)))
                     for position, holder in entries
                 ]
+                record_frame(effect.records, last, [(position, item.slot, item.n) for position, item in items])
                 for channel in channels:
                     if channel in self.choked:
                         if self.choked[channel] == -1 << 60:

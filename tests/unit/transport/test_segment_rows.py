@@ -155,6 +155,7 @@ def test_event_codes_are_stable() -> None:
         "beginning",
         "asked",
         "reported",
+        "unacked",
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"
