@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from roamcast.middleware.mobile_host import effects
 from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
+from roamcast.middleware.model.message_keys import key_text
 from roamcast.middleware.model.payloads import is_bare, split
 from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind, MessageId
 from roamcast.middleware.model.settings import SECOND
@@ -114,7 +115,7 @@ class Message(_WithBody):
     @property
     def key_text(self) -> str:
         """`key` as `SENDER/INCARNATION/NUMBER`, as in the bridge's tables. Use it as a reply's `idempotency_key`."""
-        return "/".join(map(str, self.key))
+        return key_text(self.key)
 
     if TYPE_CHECKING:  # the generated constructor, whose `body` may also be text
 

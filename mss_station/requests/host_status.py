@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from roamcast.middleware.model.host_state import Link
+from roamcast.middleware.model.message_keys import key_text
 from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.host_report import HostReport, WaitingMessage
@@ -106,7 +107,7 @@ class HostStatusRequests:
 
 def _message(message: WaitingMessage, wall: int) -> Json:
     return {
-        "key": "/".join(map(str, message.key)),
+        "key": key_text(message.key),
         "kind": _KINDS.get(message.kind, "topic"),
         "topic": message.topic,
         "size": message.size,

@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from roamcast.mh_agent import Discontinuity, Event, Live, Message, Presence, Subscription
+from roamcast.middleware.model.message_keys import key_text
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge.capacity import ROW_BYTES
-from roamcast.mss_station.backend.bridge.keys import key_text, respelled, storable
+from roamcast.mss_station.backend.bridge.keys import respelled, storable
 from roamcast.mss_station.backend.bridge.session import DatabaseSession
 from roamcast.mss_station.backend.bridge.usage import Usage
 

@@ -1,25 +1,10 @@
-"""The text of a message's key in the tables: SENDER/INCARNATION/NUMBER."""
+"""The texts of recipients and of messages' keys in the tables."""
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
-from roamcast.mh_agent import MessageKey
-
 EVERY_HOST: Final = "*"
-_KEY: Final = re.compile(r"(.+)/([0-9]{1,10})/([0-9]{1,19})", re.DOTALL)
-
-
-def key_text(key: MessageKey) -> str:
-    """Return the text of a key."""
-    return f"{key[0]}/{key[1]}/{key[2]}"
-
-
-def read_key(text: str | None) -> MessageKey | None:
-    """Reverse `key_text`. Return None for anything else."""
-    match = _KEY.fullmatch(text or "")
-    return None if match is None else (match[1], int(match[2]), int(match[3]))
 
 
 def respelled(text: str) -> str:

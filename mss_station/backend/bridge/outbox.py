@@ -23,9 +23,10 @@ from typing import Any, Final
 
 from roamcast.mh_agent import MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, TransactionalAgent
+from roamcast.middleware.model.message_keys import key_text, read_key
 from roamcast.middleware.model.settings import SECOND
 from roamcast.mss_station.backend.bridge import bulk_index
-from roamcast.mss_station.backend.bridge.keys import key_text, read_key, storable
+from roamcast.mss_station.backend.bridge.keys import storable
 from roamcast.mss_station.backend.bridge.outcomes import Outcomes
 from roamcast.mss_station.backend.bridge.row_messages import HEADER_BYTES_READ, HEADERS, LIMITS, message_of
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, SessionOver, array_text

@@ -28,9 +28,9 @@ from typing import Final, TypeGuard
 
 from roamcast.mh_agent import Discontinuity, Event, Message, MessageKey, StateLost
 from roamcast.mh_agent.transactional import TransactionalAgent
+from roamcast.middleware.model.message_keys import key_text, read_key
 from roamcast.middleware.model.reports import REPORTER, Report, tag_of
 from roamcast.mss_station.backend.bridge.inbox import TIME_MAX
-from roamcast.mss_station.backend.bridge.keys import key_text, read_key
 from roamcast.mss_station.backend.bridge.session import DatabaseSession, array_text
 
 BATCH: Final = 1_000

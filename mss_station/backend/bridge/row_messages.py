@@ -9,8 +9,9 @@ from typing import Final
 from roamcast.mh_agent import AgentSettings, MessageKey, Receipt
 from roamcast.mh_agent.transactional import Outgoing, outgoing, payload
 from roamcast.middleware.mobile_host.errors import BadHeaders
+from roamcast.middleware.model.message_keys import read_key
 from roamcast.middleware.model.reports import ASKING_HEADER
-from roamcast.mss_station.backend.bridge.keys import EVERY_HOST, read_key
+from roamcast.mss_station.backend.bridge.keys import EVERY_HOST
 
 LIMITS: Final = AgentSettings()
 HEADER_BYTES_READ: Final = 64 << 10

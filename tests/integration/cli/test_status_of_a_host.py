@@ -14,8 +14,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
 from roamcast.mh_agent import Message
+from roamcast.middleware.model.message_keys import key_text
 from roamcast.mss_station import Error, HostRevoked, NotNow
-from roamcast.mss_station.backend.bridge.keys import key_text
 from roamcast.mss_station.cli import main
 from roamcast.mss_station.testing import LocalGroup
 from tests.support.apis import ADMIN, TOKENS, ApiProcess, write_tokens
