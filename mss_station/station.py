@@ -24,7 +24,7 @@ from roamcast.mss_station.config.own_record import OwnRecord, check_membership
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.replicator import ConfigReplicator
 from roamcast.mss_station.config.schema import log_key
-from roamcast.mss_station.errors import StoreError, StoreWentBack, UsageError
+from roamcast.mss_station.errors import StationRetired, StoreError, StoreWentBack, UsageError
 from roamcast.mss_station.log.heads import HeadPublisher, read_heads
 from roamcast.mss_station.log.uploader import Uploader
 from roamcast.mss_station.log.writer import DeliveryLog
@@ -405,7 +405,7 @@ class Station:
             keep=lambda: int(group_setting(registry, "logs-keep")),
             is_uploaded=None if uploader is None else uploader.has,
         )
-        stack.callback(_close_log, log, store)
+        stack.push(lambda _kind, error, _trace: _close_log(log, store, error))
         if not begin_log_in_pages(log, opened, own.slot, lambda: self._stopping):
             return None
         if uploader is not None:
@@ -673,8 +673,8 @@ def _close_connections(engine: Engine, dialer: Dialer, listeners: Listeners) -> 
     dialer.close(linger_ms)
 
 
-def _close_log(log: DeliveryLog, store: Store) -> None:
-    """Close the delivery log and record its final position in the store."""
-    if writes := log.close():
+def _close_log(log: DeliveryLog, store: Store, cause: BaseException | None) -> None:
+    """Close the delivery log and record its final position in the store. `cause` has stopped the station."""
+    if writes := log.close(is_final=isinstance(cause, StationRetired)):
         with suppress(StoreError):
             store.commit(writes)

@@ -421,15 +421,18 @@ class DeliveryLog:
         if not self._waiting and self._encoder is not None:
             self._try(self._finish_segment)
 
-    def close(self) -> list[TailWrite]:
+    def close(self, *, is_final: bool = False) -> list[TailWrite]:
         """Close the log, and return the final tail writes for the caller to commit.
 
-        If a tick is staged, its outcome is unknown, so everything is left as it would be after a crash.
+        If a tick is staged, its outcome is unknown, so everything is left as it would be after a crash. A station that
+        never runs again (`is_final`) closes at least one segment, or the audit would take its log for missing.
         """
         if self._in_tick:
             self._close_file()
             return []
         self.close_segment()
+        if is_final and self.is_new and self._seq == 1:
+            self._try(self._finish_segment)
         self._close_file()
         return self.stage((), True)
 
