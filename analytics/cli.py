@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, NoReturn
 from roamcast.analytics.model import kept_tables
 from roamcast.analytics.model.days import WHOLE, parse_days, today
 from roamcast.analytics.storage.locations import Location, UnsupportedLocation, check_apart
+from roamcast.middleware.model.message_keys import read_key
 from roamcast.transport.extras import how_to_install
 from roamcast.transport.signal_handlers import restoring_handlers
 from roamcast.transport.url_secrets import redact_urls
@@ -62,7 +63,7 @@ examples:
   roamcast-audit --logs /mnt/logs --out /var/lib/audit --date 2024-03-01..yesterday
   spark-submit --master spark://HOST:7077 PATH/roamcast/analytics/cli.py \\
       --logs s3://bucket/logs --out s3://bucket/audit
-  roamcast-audit --out /var/lib/audit --date 2024-03-05 --message 2:651
+  roamcast-audit --out /var/lib/audit --date 2024-03-05 --message backend/393246027/21
 """
 
 
@@ -115,7 +116,7 @@ def parser() -> argparse.ArgumentParser:
         "--host and --message need `timelines` or `all` (default)",
     )
     add = result.add_mutually_exclusive_group().add_argument
-    add("--message", type=_message_id, metavar="SLOT:N", help="print the timeline of a message from an audited day")
+    add("--message", type=_message, metavar="KEY", help="print the timeline of a message, given by its key or SLOT:N")
     add("--host", metavar="NAME", help="print the timeline of a host from an audited day")
     result.add_argument("--version", action="version", version=f"roamcast-audit {version('roamcast')}")
     return result
@@ -175,10 +176,12 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     return options
 
 
-def _message_id(text: str) -> tuple[int, int]:
-    if not (match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", tidy(text))):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a message id; write it as the report does, such as 2:651")
-    return int(match[1]), int(match[2])
+def _message(text: str) -> tuple[int, int] | tuple[str, int, int]:
+    if match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", tidy(text)):
+        return int(match[1]), int(match[2])
+    if key := read_key(text.strip()):
+        return key
+    raise argparse.ArgumentTypeError(f"{text!r} is neither a key, such as ada/393246027/21, nor an id, such as 2:651")
 
 
 def _audit(options: argparse.Namespace) -> int:
@@ -266,7 +269,11 @@ def _show_timeline(options: argparse.Namespace) -> int:
         with LocalEngine() as engine:
             engine.explain = Progress().write if options.explain else None
             timelines = Timelines(engine, open_output(options.out), options.days[0])
-            _print(timelines.of_message(*options.message) if options.message else timelines.of_host(options.host))
+            match options.message:
+                case (slot, n):
+                    _print(timelines.of_message(slot, n))
+                case key:
+                    _print(timelines.of_key(*key) if key else timelines.of_host(options.host))
     except NotInTables as error:
         return _fail(str(error))
     return 0

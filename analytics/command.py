@@ -25,6 +25,7 @@ from roamcast.analytics.overview.history import History, group_of
 from roamcast.analytics.overview.publish import publish_overview
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish, publish_deliveries
+from roamcast.analytics.report.remedies import absolute
 from roamcast.analytics.report.reopened import ReopenedDay
 from roamcast.analytics.report.summary import RunInfo, summary
 from roamcast.analytics.report.totals import Totals
@@ -200,6 +201,8 @@ class Audit:
             run=uuid.uuid4().hex[:12],
             begun=begun,
             ended=time.time_ns() // 1_000,
+            out=absolute(self._output.shown("")),
+            previous=start.day,
         )
 
     def _precedes_everything(self, history: History, night: Night) -> bool:

@@ -22,6 +22,7 @@ from roamcast.middleware.model.delivery_log import (
     SLOT_FACTOR,
 )
 from roamcast.middleware.model.host_frames import JOINED_AT
+from roamcast.middleware.model.message_keys import INCARNATION_MASK
 from roamcast.middleware.model.reports import Outcome
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
@@ -65,6 +66,7 @@ CONSTANTS: dict[str, Any] = {
     "LEFT": LEFT,
     "DELIVERED": list(Outcome).index(Outcome.DELIVERED),
     "Kind": Kind,
+    "INCARNATION_MASK": INCARNATION_MASK,
     "SENT_KINDS": set(Kind) - STATION_KINDS,
     "DIRECT_KINDS": DIRECT_KINDS,
     "DELIVERED_KINDS": set(Kind) - CONTROL_KINDS,

@@ -96,7 +96,7 @@ class Forgetting(Phase):
 
 @dataclass(frozen=True)
 class Timeline(Phase):
-    """The subject of a timeline: the message (`slot`, `n`), or the `clients` of one host."""
+    """The subject of a timeline: the message (`slot`, `n`), the `clients` of one host, or their message number `n`."""
 
     limit: int
     """The number of rows in each list."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import date
 from itertools import pairwise
 
-from roamcast.analytics.model.days import days_from
+from roamcast.analytics.model.days import day_of, days_from
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.model.verdict import CLEAN, EXIT_CODES, VIOLATED
 from roamcast.analytics.overview.history import Day, group_of
@@ -47,6 +47,7 @@ def page(days: Mapping[str, Day]) -> str:
     # A violation that late logs have shown is recent from the night that reported it.
     week = [day for day in _last_days(days, RECENT_DAYS) if day in days]
     reported = {*week, *(each.day for night in week for each in days[night].reopened if each.new_violations)}
+    updated = max(day.audited for day in days.values())
     return render(
         "index.html",
         group=group_of(days),
@@ -60,7 +61,8 @@ def page(days: Mapping[str, Day]) -> str:
         plotted=len(_last_days(days, PLOTTED_DAYS)),
         figures=_charts(days),
         rows=list(_rows(days)),
-        updated=max(day.audited for day in days.values()),
+        updated=updated,
+        overdue=days_from(last, day_of(updated) or last)[1:-1],
     )
 
 

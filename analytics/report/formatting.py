@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 
 from humanize import metric, precisedelta
 
-NAME_MAX, TEXT_MAX = 48, 600
-"""The number of characters that are shown of a name and of a text."""
+NAME_MAX, KEY_MAX, TEXT_MAX, PATH_MAX = 48, 100, 600, 4096
+"""The number of characters that are shown of a name, of a message's key, of a text, and of a path in a command."""
 
 _OWN_WORDS = (
     "host ",

@@ -15,27 +15,31 @@ REPORTED = "reported"
 """The finding has no place. Its `other` is an arrival report."""
 
 _REPORT = "Keep the logs, and report the fault to Roamcast's developers with the log rows that the report cites."
-_RESEND = "Ask the sender to send the message again. " + _REPORT
+_RESEND = "Ask the sender to send the message again, under a new idempotency key if it had one. " + _REPORT
 _LIVE = "Check the stations' clocks. " + _REPORT
 _HOST = "Check whether two devices use that host's identity, or whether its state was restored from a copy."
-_LOGS = "The logs contradict each other. Run `mss-station logs verify DIR` at these stations to find a changed one."
-FETCH = "Run `mss-station logs upload DIR {destination}` at {stations}, and audit the day again."
-REPAIR = "Run `mss-station logs upload --repair DIR {destination}` at {stations}, and audit the day again."
-_FOREIGN = REPAIR + " If the finding remains, no station wrote the file: move it out of the logs."
-_KEYS = (
-    "Run `mss-station logs upload DIR {destination}` at every station, which rewrites keys.json. With --keys, export "
-    "that file again with `mss-station logs keys DIR`."
+_LOGS = "Run `mss-station logs verify DIR` at every station, and note what it finds. " + _REPORT
+UPLOAD = "Run `mss-station logs upload DIR {destination}` at {stations}, and audit the day again."
+START = "If a station is down, start it first: it closes its last segment within 15 minutes, or when it is stopped. "
+FETCH = START + UPLOAD
+REPAIR = (
+    "Run `mss-station logs upload --repair DIR {destination}` at {stations}, and audit the day again. If the station's "
+    "own file is damaged too, the day stays undecided."
 )
-_KEY_FILE = (
-    "Move that keys.json out of the logs, run `mss-station logs upload DIR {destination}` at every station, and audit "
-    "the day again."
+_PINNED = "With --keys, first export a new file with `mss-station logs keys DIR --out FILE`, and pass that. "
+_FOREIGN = _PINNED + REPAIR + " Move a file that no station wrote out of the logs."
+_KEYS = _PINNED + "Run `mss-station logs upload DIR {destination}` at every station, and audit the day again."
+_KEY_FILE = "Move that keys.json out of the logs. " + UPLOAD
+_VERSIONS = (
+    "Move all copies of the segments that the finding names out of the logs, and keep them as evidence. "
+    f"{UPLOAD} If the finding remains, the station has written two versions of its log, and the day stays undecided."
 )
-_JOURNAL = "Copy the journal's folder from the host again, or remove it from the logs."
-_INBOX = "If it is undecided, it has waited for a day: check the addressee's inbox and the link."
-_PATH = "Check --logs, and that the stations upload there. A new station's first segment takes 15 minutes to arrive."
+_JOURNAL = "Copy the journal's folder from the host again, or remove it from the logs. Then audit the day again."
+_INBOX = "If it is undecided, it has waited for a day: `mss-station status DIR` shows the addressee's inbox and links."
+_PATH = "Check --logs, and that the stations upload there. A first segment arrives 15 minutes after its first event."
 _AWAY = "If the logs of earlier days were removed, restore them and audit this day again. Otherwise nothing to do."
 _LATE = "Keep the logs if they turn up. These days stay undecided."
-_NOTE = "Nothing to do."
+_NOTE = "Nothing."
 
 
 @dataclass(frozen=True)
@@ -264,14 +268,13 @@ KINDS: dict[str, Kind] = {
     "forgotten_host": Kind(
         "A forgotten host is active",
         "A host has returned after all stations had forgotten it. The audit no longer has its history.",
-        "If you have restored the group from a backup, erase the host again. Otherwise audit the logs with "
-        "`--date all`, which forgets no host.",
+        "If you have restored the group from a backup, run `mss-station hosts erase DIR NAME` again. Otherwise audit "
+        "the logs with `--date all`, which forgets no host.",
     ),
     "journal_ahead": Kind(
         "Journal is ahead of the logs",
         "A host's journal has deliveries that the stations' logs do not reach.",
-        "Run `mss-station logs upload DIR {destination}` at every station once its open segment is closed, and audit "
-        "again.",
+        START + "Then run `mss-station logs upload DIR {destination}` at every station, and audit the day again.",
     ),
     "log_lost": Kind("A log was lost", "A station was lost, and the end of its log may be missing.", FETCH),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),
@@ -298,10 +301,10 @@ KINDS: dict[str, Kind] = {
     "segment_forged": Kind(
         "Signature not verified", "A segment is not signed by the station that it names, so it was not used.", _FOREIGN
     ),
-    "segment_fork": Kind("Two versions of a segment", "Two different segments have the same number.", REPAIR),
-    "chain_broken": Kind("A chain is broken", "A segment does not continue the one before it.", REPAIR),
+    "segment_fork": Kind("Two versions of a segment", "Two different segments have the same number.", _VERSIONS),
+    "chain_broken": Kind("A chain is broken", "A segment does not continue the one before it.", _VERSIONS),
     "head_differs": Kind(
-        "Not the segment that others saw", "Other stations have seen this segment with another end.", REPAIR
+        "Not the segment that others saw", "Other stations have seen this segment with another end.", _VERSIONS
     ),
     "keys_missing": Kind("No public keys", "The signatures of a station could not be checked.", _KEYS),
     "key_unvouched": Kind("A key nobody vouches for", "A station signs with a key that no other station lists.", _KEYS),
@@ -315,8 +318,8 @@ KINDS: dict[str, Kind] = {
     "discarded": Kind(
         "Discarded",
         "Messages waited for a host when it expired, left or was revoked or erased, or changed its device.",
-        "The senders are not told. The table `warehouse/discards` lists the messages. If hosts expire too soon, raise "
-        "`away-max`.",
+        "Only senders that asked for an arrival report are told. If hosts expire too soon, allow more time, as with "
+        "`mss-station config set DIR settings/away-max 60d`. {discards}",
     ),
     "discontinuity": Kind(
         "Notified of a gap", "A host was notified, for a valid reason, that messages were discarded.", _NOTE, SESSION

@@ -100,7 +100,7 @@ def _described(send: SendInfo | None, finding: Mapping[str, Any], names: Names) 
         what = "change of a subscription"
     else:
         what = _NOUNS.get(send.kind, "log entry")
-    return f"the {what} that {sender} sent {_when(send.wall)}"
+    return f"the {what} that {sender} sent {_when(send.wall)}" + (f" (key {send.key})" if send.key else "")
 
 
 def _when(wall: int) -> str:

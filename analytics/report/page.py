@@ -13,11 +13,12 @@ from typing import Any
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.tables import INFO, UNDECIDED, VIOLATION
 from roamcast.analytics.report import plots, retention
-from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.formatting import duration, short
 from roamcast.analytics.report.kinds import CAUSES, Kind, heading_count, kind_of
 from roamcast.analytics.report.layout import LATENCY_KEYS, Figure, render
 from roamcast.analytics.report.names import Names
+from roamcast.analytics.report.plain import unchecked
+from roamcast.analytics.report.remedies import timeline_commands
 from roamcast.transport.plurals import counted
 
 Json = Mapping[str, Any]
@@ -84,7 +85,8 @@ def _page(summary: Json, figures: Sequence[Figure], examples: int, rows: int) ->
         causes=[box for kind in CAUSES for box in undecided if box.group["kind"] == kind],
         open_cases=[box for box in undecided if box.group["kind"] not in CAUSES],
         notes=notes,
-        doubts=[describe(doubt) for doubt in summary["coverage"]["doubts"][:rows]],
+        doubts=unchecked(summary["coverage"], rows),
+        timeline_commands=partial(timeline_commands, summary),
         figures=figures,
         stations=_stations(summary["stations"], rows),
         live=summary["live"][:rows],

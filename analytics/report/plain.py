@@ -7,15 +7,16 @@ from typing import Any
 
 from tabulate import tabulate
 
-from roamcast.analytics.model.tables import VIOLATION
+from roamcast.analytics.model.tables import INFO, VIOLATION
 from roamcast.analytics.report import retention
 from roamcast.analytics.report.coverage import describe
 from roamcast.analytics.report.formatting import duration, sentence, share, shown
 from roamcast.analytics.report.kinds import heading_count, kind_of
+from roamcast.analytics.report.remedies import timeline_commands
 from roamcast.transport.plurals import counted
 
-HOSTS = 10
-"""The number of hosts that are shown."""
+HOSTS, EXAMPLES = 10, 3
+"""The number of hosts that are shown, and of findings of each kind."""
 
 NAME_MAX = 24
 """The number of characters that a table shows of a name."""
@@ -32,22 +33,21 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     if remedy := summary["missing"]["remedy"]:
         parts.append(f"What to do: {remedy}")
     parts.append(f"Coverage: {summary['coverage']['sentence']}")
-    parts.append(f"Evidence: {summary['evidence']['sentence']}")
+    parts.append(f"What the logs cannot show: {summary['evidence']['sentence']}")
     if summary["provisional"]:
         parts.append("Provisional: the day will be audited again when the missing logs have come.")
     if not summary["published"]:
         parts.append(UNPUBLISHED)
-    parts += _findings(summary)
-    parts += _missing(summary)
-    parts += _unchecked(summary["coverage"])
-    parts += _ignored(summary)
+    parts += [line for group in summary["findings"] for line in _findings(summary, group)]
+    missing = [each["witness"] for each in summary["missing"]["list"]]
+    parts += _section("missing", _first(missing, LINES, summary["missing"]["count"]))
+    parts += _section("not checked", unchecked(summary["coverage"], LINES))
     parts += _stations(summary["stations"])
     parts += _live(summary["live"])
     parts += _hosts(summary["hosts"]["worst"])
     if settled := retention.sentence(summary):
         parts += ["", settled]
-    if written:
-        parts += ["", "written:", *(f"  {path}" for path in written)]
+    parts += _section("written", written)
     return "\n".join(parts) + "\n"
 
 
@@ -56,48 +56,34 @@ def headline(summary: Mapping[str, Any]) -> str:
     return f"{summary['verdict'].upper()}: {summary['sentence']}"
 
 
-def missing(summary: Mapping[str, Any]) -> list[str]:
-    """Return one line for each piece of missing evidence."""
-    return [each["witness"] for each in summary["missing"]["list"]]
+def unchecked(coverage: Mapping[str, Any], limit: int) -> list[str]:
+    """Return up to `limit` lines about what was not checked. The devices of one host can have equal doubts."""
+    lines = list(dict.fromkeys(map(describe, coverage["doubts"])))
+    return _first(lines, limit, len(lines) + coverage["doubt_count"] - len(coverage["doubts"]))
 
 
-def _findings(summary: Mapping[str, Any]) -> list[str]:
-    lines = []
-    for group in summary["findings"]:
-        if group["severity"] == VIOLATION or group["kind"] in ("discarded", "discontinuity"):
-            lines += ["", f"{kind_of(group['kind']).title} ({group['kind']}, {heading_count(group):,}):"]
-            for each in group["examples"][:3]:
-                lines += (
-                    [f"  {sentence(each['lead'])}", f"    {each['witness']}"]
-                    if each["lead"]
-                    else [f"  {each['witness']}"]
-                )
-            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-            lines += [f"  What to do: {group['remedy']}"] if group["severity"] == VIOLATION else []
-    return lines
+def _first(lines: Sequence[str], limit: int, total: int) -> list[str]:
+    rest = total - len(lines[:limit])
+    return [*lines[:limit], *([f"and {rest:,} more"] if rest else [])]
 
 
-def _missing(summary: Mapping[str, Any]) -> list[str]:
-    lines = missing(summary)
-    if not lines:
+def _section(title: str, lines: Sequence[str]) -> list[str]:
+    return ["", f"{title}:", *(f"  {line}" for line in lines)] if lines else []
+
+
+def _findings(summary: Mapping[str, Any], group: Mapping[str, Any]) -> list[str]:
+    """Return the lines of a group of findings. Missing evidence has a list of its own, and stands for the undecided."""
+    if group["kind"] == "file_ignored":
+        return _section("ignored", _first([each["witness"] for each in group["examples"]], EXAMPLES, group["rows"]))
+    needs_action = group["severity"] == VIOLATION or (group["severity"] != INFO and not summary["missing"]["count"])
+    if not needs_action and group["kind"] not in ("discarded", "discontinuity"):
         return []
-    rest = summary["missing"]["count"] - min(len(lines), LINES)
-    return ["", "missing:", *(f"  {each}" for each in lines[:LINES]), *([f"  and {rest:,} more"] if rest else [])]
-
-
-def _unchecked(coverage: Mapping[str, Any]) -> list[str]:
-    lines = [f"  {describe(doubt)}" for doubt in coverage["doubts"][:LINES]]
-    rest = coverage["doubt_count"] - len(lines)
-    return ["", "not checked:", *lines, *([f"  and {rest:,} more"] if rest else [])] if lines else []
-
-
-def _ignored(summary: Mapping[str, Any]) -> list[str]:
-    lines = []
-    for group in summary["findings"]:
-        if group["kind"] == "file_ignored":
-            lines += ["", "ignored:", *(f"  {each['witness']}" for each in group["examples"][:3])]
-            lines += [f"  and {group['rows'] - 3:,} more"] if group["rows"] > 3 else []
-    return lines
+    cases = []
+    for each in group["examples"][:EXAMPLES]:
+        commands = [f"Timeline: {command}" for command in timeline_commands(summary, each)]
+        cases.append("\n    ".join([*([sentence(each["lead"])] if each["lead"] else []), each["witness"], *commands]))
+    lines = _first(cases, EXAMPLES, group["rows"]) + [f"What to do: {group['remedy']}"] * needs_action
+    return _section(f"{kind_of(group['kind']).title} ({group['kind']}, {heading_count(group):,})", lines)
 
 
 def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:

@@ -17,8 +17,9 @@ from roamcast.analytics.engines.interface import Row
 from roamcast.analytics.model.evidence import FORGED, SegmentFile
 from roamcast.analytics.model.ids import id_text, place_text, split_place
 from roamcast.analytics.model.tables import NO_CLIENT
-from roamcast.analytics.report.formatting import NAME_MAX, shown
+from roamcast.analytics.report.formatting import KEY_MAX, NAME_MAX, shown
 from roamcast.analytics.report.kinds import HOST, LIVE, MAIL, NOWHERE, ORDER, REPORTED, SENT, SESSION, STRETCH, kind_of
+from roamcast.middleware.model.message_keys import key_text
 
 EVENTS_MAX = 12
 """The number of events shown per finding."""
@@ -69,7 +70,8 @@ class SendInfo:
     wall: int
     kind: int = -1
     addressee: int = 0
-    """With `kind`, as in the log entry. Station mail and live messages have neither."""
+    key: str = ""
+    """Only a log entry has `kind` and `addressee`, and it has a `key` if a host sent it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +94,7 @@ class Positions:
     """The log events of some findings, which are rows of `tables.FINDINGS`."""
 
     def __init__(self, report: Report, findings: Sequence[Mapping[str, Any]]) -> None:
-        self._names = report.roster.names
+        self._names, self._clients = report.roster.names, report.roster.clients
         self._files: dict[tuple[int, int], list[SegmentFile]] = defaultdict(list)
         for file in report.loaded.segments:
             if file.station and file.status != FORGED:
@@ -115,12 +117,6 @@ class Positions:
                 events.setdefault((event.station, event.segment, event.row, event.file), event)
         return [asdict(event) for event in events.values()][:EVENTS_MAX]
 
-    def sender_of(self, finding: Mapping[str, Any]) -> str:
-        """Return the name of the host that sent the message of one of the findings, or "" if none is known."""
-        rows = self._answers.get(_Request("sender", slot=finding["slot"], n=finding["n"]), [])
-        is_entry = kind_of(finding["kind"]).place not in (MAIL, LIVE)
-        return self._host(rows[0]["client"]) if is_entry and rows and rows[0]["client"] is not None else ""
-
     def send_info_of(self, finding: Mapping[str, Any], prefix: str = "") -> SendInfo | None:
         """Return who sent a finding's message and when, if a log shows that. The prefix "other_" selects `other`."""
         place, slot, n = kind_of(finding["kind"]).place, finding[f"{prefix}slot"], finding[f"{prefix}n"]
@@ -132,9 +128,12 @@ class Positions:
             rows = self._answers[_Request("sender", slot=slot, n=n)]
         if not rows:
             return None
-        row = rows[0]
-        host = "" if row.get("client") is None else self._host(row["client"])
-        return SendInfo(host, slot, row["wall"], row.get("kind", -1), row.get("addressee", 0))
+        row, client = rows[0], rows[0].get("client")
+        host = "" if client is None else self._host(client)
+        if place in (MAIL, LIVE):
+            return SendInfo(host, slot, row["wall"])
+        key = "" if client is None else key_text((self._names[client], self._clients[client][1], row["number"]))
+        return SendInfo(host, slot, row["wall"], row["kind"], row["addressee"], shown(key, KEY_MAX))
 
     def _events(self, request: _Request) -> Iterator[LogEvent]:
         rows = self._answers[request]

@@ -13,8 +13,8 @@ from humanize import natural_list
 from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE, SHORT_COUNTS
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.analytics.report.formatting import shown
-from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, kind_of
+from roamcast.analytics.report.formatting import KEY_MAX, PATH_MAX, shown
+from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, START, UPLOAD, kind_of
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.storage.locations import Location
 from roamcast.transport.url_secrets import redact_urls
@@ -39,7 +39,9 @@ _EARLIER = (
     "restate what the gap has hidden, so upgrade it."
 )
 _LATE_START = "Later days are checked without the first segments. To check this day too, they are needed. "
-_PATH_MAX = 4096
+_RETIRED = UPLOAD + " A retired station cannot start again, so the day stays undecided if that copies nothing."
+_DISCARDS = "The table `warehouse/discards` lists the messages."
+_NO_DISCARDS = "To list the messages, audit the day of the discard with `--date` once it is over."
 
 
 class Remedies:
@@ -59,11 +61,10 @@ class Remedies:
         files = (*report.loaded.segments, *report.loaded.later)
         self._destinations = {file.path: _destination(file.path, report.loaded.group) for file in files if file.path}
         # If no file lies where an upload put it, a new upload into the logs is read all the same.
-        local = Location(logs).local_path
         self._usual = min(
             filter(None, self._destinations.values()),
             key=lambda path: (path.count("/"), path),
-            default=redact_urls(logs) if local is None else os.path.abspath(local),
+            default=absolute(logs),
         )
 
     def of(self, rows: Rows) -> str:
@@ -77,19 +78,24 @@ class Remedies:
             return _FOLLOWS if self._root else _EARLIER
         action, destination = kind_of(first["kind"]).remedy, self._usual
         is_cut_off = (action == FETCH and first["kind"] in CAUSES) or first["kind"] in ("segment_open", "segment_torn")
-        if is_cut_off and {row["station"] for row in rows} <= self._report.roster.lost:
+        roster, slots = self._report.roster, {row["station"] for row in rows}
+        if is_cut_off and slots <= roster.lost:
             action = _GONE
-        elif self._report.roster.restatements and {(row["kind"], row["place"]) for row in rows} == {
-            ("segment_missing", 1)
-        }:
-            action = _LATE_START + action
+        elif roster.restatements and {(row["kind"], row["place"]) for row in rows} == {("segment_missing", 1)}:
+            action = _LATE_START + UPLOAD
+        elif action == FETCH and is_cut_off and slots <= roster.retired:
+            action = _RETIRED
         for path, its_destination in self._destinations.items() if action == REPAIR else ():
             if first["witness"].startswith((f"{path},", f"{path} ")):
                 destination = its_destination or destination
                 if not its_destination:
                     action = _STRAY + (REPAIR if first["station"] else "Then audit the day again.")
                 break
-        text = action.format(destination=shlex.quote(shown(destination, _PATH_MAX)), stations=self._stations(rows))
+        text = (START + action if action == REPAIR and is_cut_off else action).format(
+            destination=shlex.quote(shown(destination, PATH_MAX)),
+            stations=self._stations(rows),
+            discards=_DISCARDS if self._report.options.until else _NO_DISCARDS,
+        )
         return text + _DIRECTORY if " DIR" in action else text
 
     def _follows_from_root(self, rows: Rows) -> bool:
@@ -115,6 +121,20 @@ class Remedies:
             return "every station"
         stations = [self._names.station(slot) for slot in slots]
         return f"{'station' if len(slots) == 1 else 'stations'} {natural_list(stations)}"
+
+
+def absolute(location: str) -> str:
+    """Return a directory or URL as a command can take it in any working directory, and without its secrets."""
+    local = Location(location).local_path
+    return redact_urls(location).rstrip("/") if local is None else os.path.abspath(local)
+
+
+def timeline_commands(summary: Mapping[str, Any], example: Mapping[str, Any]) -> list[str]:
+    """Return the commands that show the messages of an example in a report. Without any, it is that of its host."""
+    keys = [f"--message {shlex.quote(key)}" for key in dict.fromkeys((example["key"], example["other_key"])) if key]
+    hosts = [f"--host {shlex.quote(shown(example['host'], KEY_MAX))}"] if example["host"] else []
+    out = shlex.quote(shown(summary["run"]["out"], PATH_MAX))
+    return [f"roamcast-audit --out {out} --date {summary['day']} {subject}" for subject in keys or hosts]
 
 
 def _destination(path: str, group: str) -> str:

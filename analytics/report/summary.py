@@ -76,6 +76,9 @@ class RunInfo:
     """`begun` and `ended` are microseconds since 1970."""
     reopened: tuple[str, ...] = ()
     """The earlier days that this run has audited again."""
+    out: str = "OUT"
+    previous: str = ""
+    """The audited day from whose state this night began, if there is one."""
 
 
 def summary(
@@ -211,7 +214,9 @@ def _example(row: Mapping[str, Any], positions: Positions) -> dict[str, Any]:
     content["place"], content["other_place"] = (
         _place(row[name], place, row["client"]) for name in ("place", "other_place")
     )
-    return content | {"sender": positions.sender_of(row), "log": positions.of(row)}
+    sent, other = positions.send_info_of(row), positions.send_info_of(row, "other_")
+    content["key"], content["other_key"] = (each.key if each else "" for each in (sent, other))
+    return content | {"sender": sent.host if sent else "", "log": positions.of(row)}
 
 
 def _place(place: int, kind: str, client: int) -> dict[str, int] | None:
@@ -331,7 +336,8 @@ def describe_evidence(report: Report) -> dict[str, Any]:
     journals = len({report.roster.names[row["client"]] for row in report.workspace.fetch("journaled_clients")})
     unverified = sum(row["count"] for row in report.workspace.fetch("unlogged_tokens"))
     text = (
-        f"The stations' logs; {journals:,} of {counted(hosts, 'host')} {'has' if journals == 1 else 'have'} a journal."
+        f"The verdict rests on the stations' logs. {journals:,} of {counted(hosts, 'host')} "
+        f"{'has' if journals == 1 else 'have'} a journal, in which the agent records what its application received."
     )
     if journals < hosts:
         text += (

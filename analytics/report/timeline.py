@@ -23,12 +23,13 @@ from roamcast.analytics.ingest.decoding import RENAMED
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text
 from roamcast.analytics.model.kept_tables import FOR_TIMELINES
-from roamcast.analytics.report.formatting import NAME_MAX, instant, shown
+from roamcast.analytics.report.formatting import KEY_MAX, NAME_MAX, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
 from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
+from roamcast.middleware.model.message_keys import INCARNATION_MASK, key_text
 from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind
 from roamcast.transport.plurals import counted
 
@@ -84,7 +85,7 @@ class Timelines:
         topics = self._topic_names(output)
         if self._report(output) != report:
             raise NotInTables(f"{output.shown(day)} was replaced while it was read; run the command again")
-        self._clients = self._workspace.rows(f"SELECT client, host, name FROM {ref('stored_clients')}")
+        self._clients = self._workspace.rows(f"SELECT * FROM {ref('stored_clients')}")
         self._hosts = {row["host"]: shown(row["name"], NAME_MAX) for row in self._clients}
         segments = self._workspace.rows(
             f"SELECT slot, id, seq, path FROM {ref('stored_segments')} WHERE slot > 0 ORDER BY seq"
@@ -96,21 +97,27 @@ class Timelines:
 
     def of_message(self, slot: int, n: int) -> str:
         """Return where a message was sent, ordered and acknowledged, and for whom it is pending. Raises NotInTables."""
+        return self._of_subject(Timeline(LINES_MAX, slot, n), f"{slot}:{n}")
+
+    def of_key(self, sender: str, incarnation: int, number: int) -> str:
+        """Return `of_message` for the message that applications know by this key."""
+        named = (row for row in self._clients if row["name"] == sender)
+        clients = {row["client"] for row in named if row["incarnation"] & INCARNATION_MASK == incarnation}
+        return self._of_subject(Timeline(LINES_MAX, n=number, clients=clients), f"{sender}/{incarnation}/{number}")
+
+    def _of_subject(self, subject: Timeline, name: str) -> str:
         self._workspace.discard("chosen_entries", "chosen_orders")
-        self._workspace.enter(Timeline(LINES_MAX, slot, n))
-        entries = self._workspace.fetch("message_entries")
-        if not entries:
-            if self._day == WHOLE:
-                raise NotInTables(f"message {slot}:{n} is not in the tables: none of the audited logs has it")
-            raise NotInTables(
-                f"message {slot}:{n} is not in the tables of {self._day}; try the day it was sent with --date"
-            )
+        self._workspace.enter(subject)
+        if not (entries := self._workspace.fetch("message_entries")):
+            why = f" of {self._day}; try the day it was sent with --date"
+            why = ": none of the audited logs has it" if self._day == WHOLE else why
+            raise NotInTables(f"message {name} is not in the tables{why}")
         events = [self._sent(entry) for entry in entries]
         events += map(self._ordered, self._workspace.fetch("message_orders"))
         events += map(_delivered, self._workspace.fetch("message_deliveries"))
         pending = [shown(row["name"], NAME_MAX) for row in self._workspace.fetch("message_pending")]
         return _joined(
-            f"Message {slot}:{n}: {self._described(entries[0])}",
+            f"Message {entries[0]['slot']}:{entries[0]['n']}: {self._described(entries[0])}",
             self._table(events),
             f"Still pending for {natural_list(pending)}." if pending else "Pending for no host.",
             self._findings(self._workspace.fetch("message_findings")),
@@ -230,7 +237,9 @@ class Timelines:
             Kind.UNSUB: f"an unsubscription from {self._names.topic(addressee)}",
             Kind.NOSUB: f"a refused subscription to {self._names.topic(addressee)}",
         } | dict.fromkeys(TOPIC_KINDS, f"a message on {self._names.topic(addressee)}")
-        return f"{what[kind]}, number {entry['number']} of {shown(entry['sender'] or 'an unknown host', NAME_MAX)}"
+        if entry["sender"] is None:
+            return f"{what[kind]}, number {entry['number']} of an unknown host"
+        return f"{what[kind]}, key {shown(key_text((entry['sender'], entry['incarnation'], entry['number'])), KEY_MAX)}"
 
     def _findings(self, rows: Sequence[Row]) -> str:
         lines = [f"  {row['kind']} ({row['severity']}): {shown(self._names.in_text(row['witness']))}" for row in rows]

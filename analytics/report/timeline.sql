@@ -3,7 +3,7 @@
 
 -- view stored_entries
 -- One row for each log entry, with its audience as in derived/orders.sql.
-SELECT m.*, c.name AS sender,
+SELECT m.*, c.name AS sender, c.incarnation,
     CASE
         WHEN kind = {{ Kind.BROADCAST }} THEN {{ TO_ALL }}
         WHEN {{ among('kind', DIRECT_KINDS) }} THEN {{ TO_HOST }}
@@ -19,7 +19,8 @@ FROM {{ ref('stored_messages') }} m LEFT JOIN {{ ref('stored_clients') }} c ON c
 -- One row for each entry of the message that was asked for. It has several if it was resent.
 SELECT x.*
 FROM {{ ref('stored_entries') }} x
-SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE slot = {{ slot }} AND n = {{ n }}) asked
+SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE (slot = {{ slot }} AND n = {{ n }})
+           OR ({{ among('client', clients) }} AND number = {{ n }} AND {{ among('kind', SENT_KINDS) }})) asked
     ON (x.slot = asked.slot AND x.n = asked.n) OR (x.client = asked.client AND x.number = asked.number
         AND {{ among('x.kind', SENT_KINDS) }} AND {{ among('asked.kind', SENT_KINDS) }})
 
@@ -144,7 +145,7 @@ its_timed AS (
     FROM its_latest d
     LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
     GROUP BY ALL)
-SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender
+SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender, x.incarnation
 FROM its_timed t LEFT JOIN {{ ref('stored_entries') }} x ON x.slot = t.slot AND x.n = t.n
 ORDER BY t.client, t.epoch, t.position
 

@@ -6,7 +6,7 @@ A partition is replaced as a whole and has only the rows of its day, so no repea
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
@@ -36,9 +36,9 @@ LABELS = pa.schema([("id", pa.int64()), ("name", pa.string())])
 
 @dataclass(frozen=True)
 class Columns(Phase):
-    """The columns that not every partition has."""
+    """The columns that a partition leaves out (see `Partitions._schema_of`)."""
 
-    has_offline: bool
+    omitted: Collection[str] = ()
 
 
 def folder_of(table: str, day: str) -> str:
@@ -85,12 +85,10 @@ class Partitions:
         define_labels(report, names)
         self._replace("messages", report.workspace, schemas.MESSAGES)
         self._replace("discards", report.workspace, schemas.DISCARDS)
-        schema = self._schema_of("deliveries", schemas.DELIVERIES)
-        report.workspace.enter(Columns(has_offline="offline_us" in schema.names))
         if with_deliveries or row_count(self._output, "deliveries", self._day):
-            self._replace("deliveries", report.workspace, schema)
+            self._replace("deliveries", report.workspace, schemas.DELIVERIES)
         else:
-            self._replace_rows("deliveries", [], schema)
+            self._replace_rows("deliveries", [], schemas.DELIVERIES)
 
     def write_findings(self, report: Report, names: Names, start: CarriedState) -> None:
         """Replace the findings. Each belongs to the first of the consecutive reports that have it.
@@ -120,7 +118,7 @@ class Partitions:
 
     def write_daily(self, totals: Totals) -> None:
         """Replace the day's row of totals."""
-        self._replace_rows("daily", [asdict(totals)], self._schema_of("daily", schemas.DAILY))
+        self._replace_rows("daily", [asdict(totals)], schemas.DAILY)
 
     def _schema_of(self, table: str, schema: pa.Schema) -> pa.Schema:
         """Return the columns, without those that the next partition lacks because an earlier release wrote it.
@@ -135,13 +133,15 @@ class Partitions:
     def _days_of(self, table: str) -> list[str]:
         return list(filter(is_day, (name.removeprefix("day=") for name in self._output.names_in(f"{FOLDER}/{table}"))))
 
-    def _replace_rows(self, table: str, rows: list[dict[str, Any]], schema: pa.Schema) -> None:
+    def _replace_rows(self, table: str, rows: list[dict[str, Any]], columns: pa.Schema) -> None:
+        schema = self._schema_of(table, columns)
         with self._output.replacing(folder_of(table, self._day), self._run) as create:
             write_table(create, PART, [pa.Table.from_pylist(rows, schema)], schema)
 
-    def _replace(self, table: str, workspace: Workspace, schema: pa.Schema) -> None:
+    def _replace(self, table: str, workspace: Workspace, columns: pa.Schema) -> None:
         workspace.progress("writing the tables for queries")
-        step = f"warehouse_{table}"
+        step, schema = f"warehouse_{table}", self._schema_of(table, columns)
+        workspace.enter(Columns(set(columns.names) - set(schema.names)))
         with self._output.replacing(folder_of(table, self._day), self._run) as create:
             if not written_by_tasks(create, workspace, step, schema, lambda parts: list(map(part_name, range(parts)))):
                 write_table(create, PART, row_groups(workspace.stream(step, schema)), schema)

@@ -13,28 +13,13 @@ def _schema(**columns: pa.DataType) -> pa.Schema:
     return pa.schema(columns.items())
 
 
-MESSAGES = _schema(
-    message=_TEXT,
-    kind=_TEXT,
-    origin=_TEXT,
-    sender=_TEXT,
-    number=_INTEGER,
-    topic=_TEXT,
-    size=_INTEGER,
-    recipient=_TEXT,
-    sent_at=_TIME,
-    expires_at=_TIME,
-)
+_MESSAGE = dict.fromkeys(("message", "kind", "origin", "sender"), _TEXT)
+_MESSAGE |= {"number": _INTEGER, "topic": _TEXT, "size": _INTEGER, "recipient": _TEXT}
+
+MESSAGES = _schema(**_MESSAGE, sent_at=_TIME, expires_at=_TIME, key=_TEXT)
 
 DELIVERIES = _schema(
-    message=_TEXT,
-    kind=_TEXT,
-    origin=_TEXT,
-    sender=_TEXT,
-    number=_INTEGER,
-    topic=_TEXT,
-    size=_INTEGER,
-    recipient=_TEXT,
+    **_MESSAGE,
     station=_TEXT,
     sent_at=_TIME,
     delivered_at=_TIME,
@@ -43,19 +28,7 @@ DELIVERIES = _schema(
     offline_us=_INTEGER,
 )
 
-DISCARDS = _schema(
-    message=_TEXT,
-    kind=_TEXT,
-    origin=_TEXT,
-    sender=_TEXT,
-    number=_INTEGER,
-    topic=_TEXT,
-    size=_INTEGER,
-    recipient=_TEXT,
-    sent_at=_TIME,
-    discarded_at=_TIME,
-    cause=_TEXT,
-)
+DISCARDS = _schema(**_MESSAGE, sent_at=_TIME, discarded_at=_TIME, cause=_TEXT, key=_TEXT)
 
 FINDINGS = _schema(
     finding=_TEXT,

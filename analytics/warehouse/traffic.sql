@@ -19,7 +19,8 @@ SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS
         ELSE concat(topic_label.name, coalesce(host_label.name, concat('#', x.addressee % {{ FAMILIES_FROM }})))
     END AS topic,
     x.size, if(x.scope = {{ TO_HOST }}, coalesce(host_label.name, concat('#', x.addressee)), NULL) AS recipient,
-    x.sent_at
+    x.sent_at, if(x.is_sent,
+        concat(sender_client.name, '/', sender_client.incarnation & {{ INCARNATION_MASK }}, '/', x.number), NULL) AS key
 FROM {{ ref('all_entries') }} x
 LEFT JOIN {{ ref('clients') }} sender_client ON sender_client.client = x.client
 LEFT JOIN {{ ref('labels') }} origin_label ON origin_label.id = -x.slot
@@ -34,7 +35,7 @@ SELECT (SELECT count(*) FROM {{ ref('counted_messages') }}) AS messages,
 -- query warehouse_messages if any('order_events')
 -- One row for each message that is new in this night.
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, x.recipient, x.sent_at,
-    {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at
+    {{ 'y.expires' if any('deadlines') else 'CAST(NULL AS BIGINT)' }} AS expires_at{{ ', x.key' if 'key' not in omitted }}
 FROM {{ ref('labelled_entries') }} x
 {% if any('deadlines') %}LEFT JOIN {{ ref('deadlines') }} y ON y.id = x.id{% endif %}
 SEMI JOIN {{ ref('counted_messages') }} m ON m.message = x.id
@@ -45,7 +46,7 @@ SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name 
     coalesce(station_label.name, concat('#', d.station)) AS station, d.sent_at,
     if(d.is_expired, NULL, d.wall) AS delivered_at, if(d.is_expired, NULL, d.wall - d.sent_at) AS latency_us,
     d.is_expired AS expired
-    {% if has_offline %}, if(d.is_expired, NULL, d.offline) AS offline_us{% endif %}
+    {% if 'offline_us' not in omitted %}, if(d.is_expired, NULL, d.offline) AS offline_us{% endif %}
 FROM {{ ref('counted_claims') }} d
 JOIN {{ ref('labelled_entries') }} x ON x.id = d.id
 JOIN {{ ref('clients') }} c ON c.client = d.client
@@ -54,7 +55,7 @@ LEFT JOIN {{ ref('labels') }} station_label ON station_label.id = -d.station
 -- query warehouse_discards if any('discards')
 -- One row for each message and recipient for which it was discarded during the day.
 SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name AS recipient, x.sent_at, d.discarded_at,
-    d.cause
+    d.cause{{ ', x.key' if 'key' not in omitted }}
 FROM {{ ref('discards') }} d
 JOIN {{ ref('labelled_entries') }} x ON x.id = d.message
 JOIN {{ ref('clients') }} c ON c.client = d.client

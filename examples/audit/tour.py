@@ -61,7 +61,8 @@ def run(home: Path, engine: str) -> bool:
 
         [finding] = findings
         say(f"\n3. The violation is the PLANTED FAULT: the one job that {finding['host']} never received.\n")
-        _command("--out", out, "--date", finding["day"], "--message", finding["message"])
+        [key] = [row["key"] for row in messages if row["message"] == finding["message"]]
+        _command("--out", out, "--date", finding["day"], "--message", key)
         if spark is not None:
             say("\n4. PySpark queries the Parquet tables that the audit has written.\n")
             say(textwrap.indent(inspect.getsource(deliveries_by_day), "  "))

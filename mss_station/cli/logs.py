@@ -31,6 +31,11 @@ from roamcast.transport.plurals import counted
 from roamcast.transport.segment import read_segment
 from roamcast.transport.segment.tail import decode_tail
 
+HOW_TO_CLOSE = (
+    "A running station closes its segment within 15 minutes, or when it is stopped. If this one was killed, start it "
+    "first, and repeat the upload afterwards."
+)
+
 
 def add_parsers(commands: Commands) -> None:
     """Add the `logs` commands."""
@@ -63,8 +68,9 @@ def add_parsers(commands: Commands) -> None:
         "show",
         show_segment,
         "Print the events of one segment file, of a station or a journal.",
-        "The first column is the row that the audit's report cites. The signature is not checked. The exit code is 1 "
-        "if the file is torn or damaged; its intact events are printed.",
+        "The first column is the row that the audit's report cites. A host's message has the `key` that "
+        "applications know. The signature is not checked. The exit code is 1 if the file is torn or damaged; its "
+        "intact events are printed.",
         example="/mnt/logs/fleet/s1-0000000000000001/00000007.rclog --rows 120-130",
         directory=None,
     )
@@ -133,7 +139,7 @@ def upload_segments(options: argparse.Namespace) -> str:
     present = len(segments) - len(copied) - not_closed - repaired
     report = f"{counted(len(copied), 'segment')} copied ({sum(copied):,} bytes), {present} already present"
     report += f", {repaired} repaired" if repaired else ""
-    return report + (f", {not_closed} not closed yet" if not_closed else "")
+    return report + (f", {not_closed} not closed yet\n{HOW_TO_CLOSE}" if not_closed else "")
 
 
 def show_segment(options: argparse.Namespace) -> Result:

@@ -7,12 +7,13 @@ from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from typing import Any
 
-from roamcast.middleware.model.delivery_log import EVENTS, HOST, INTS
-from roamcast.middleware.model.rows import Kind
+from roamcast.middleware.model.delivery_log import EVENTS, HOST, INTS, ORDER, SENT
+from roamcast.middleware.model.message_keys import key_text
+from roamcast.middleware.model.rows import STATION_KINDS, Kind
 from roamcast.transport.segment import Segment
 
 Event = dict[str, Any]
-"""`row`, `wall` and `event`, followed by the event's columns."""
+"""`row`, `wall` and `event`, followed by the event's columns, and by the `key` of a message that a host has sent."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _KINDS = {kind.value: kind.name for kind in Kind}
@@ -29,6 +30,12 @@ def describe(segment: Segment) -> dict[str, Any]:
 def list_events(segment: Segment, rows: range) -> list[Event]:
     """Return the events at some rows, in order. Kinds of events that this release does not know are left out."""
     events = [event for name in segment.names & EVENTS.keys() for event in _events(segment, name, rows)]
+    names = _host_names(segment)
+    for event in events:
+        if event["event"] == SENT and "number" in event:
+            event["key"] = key_text((segment.header.id, segment.header.incarnation, event["number"]))
+        elif _is_from_host(event) and event["host"] in names:
+            event["key"] = key_text((names[event["host"]], event["incarnation"], event["number"]))
     return sorted(events, key=lambda event: event["row"])
 
 
@@ -39,13 +46,22 @@ def format_listing(segment: Segment, events: Sequence[Event]) -> str:
         f"station {header.id} (slot {header.slot})" if header.writer == "station" else f"the journal of {header.id}"
     )
     remarks = "".join(f"; {remark}" for remark in (segment.reason, header.note) if remark)
-    names = {event["host"]: event["name"] for event in _events(segment, HOST, range(segment.events))}
+    names = _host_names(segment)
     lines = [
         f"segment {header.seq} of {writer} in group {header.group}: {segment.status}, {segment.events} events{remarks}",
         f"{'row':>7}  {'time (UTC)':26}  event",
         *(_line(event, names) for event in events),
     ]
     return "\n".join(line if line.isprintable() else ascii(line)[1:-1] for line in lines)
+
+
+def _is_from_host(event: Event) -> bool:
+    is_entry = event["event"] == ORDER and event.keys() >= {"kind", "host", "incarnation", "number"}
+    return is_entry and event["kind"] not in STATION_KINDS
+
+
+def _host_names(segment: Segment) -> dict[int, str]:
+    return {event["host"]: event["name"] for event in _events(segment, HOST, range(segment.events))}
 
 
 def _events(segment: Segment, name: str, rows: range) -> Iterator[Event]:

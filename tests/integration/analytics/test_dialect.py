@@ -173,7 +173,7 @@ def test_spark_accepts_every_step(engine: Mirrored, monkeypatch: pytest.MonkeyPa
     night.report.workspace.fetch("gap_extents")
     night.report.workspace.any("early_bases")  # a condition asks for it only if there are no journals
     define_labels(night.report, Names.of(night.report))
-    night.report.workspace.enter(Columns(has_offline=True))
+    night.report.workspace.enter(Columns())
     night.report.workspace.enter(NextNight(is_settled=night.state.provisional))  # the other form of the positions
     for name in (
         "counted_positions",

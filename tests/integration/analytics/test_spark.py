@@ -68,7 +68,7 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
         assert one.report.table(name).to_pylist() == other.report.table(name).to_pylist(), name
     for night in (one, other):
         define_labels(night.report, Names.of(night.report, TOPICS))
-        night.report.workspace.enter(Columns(has_offline=True))
+        night.report.workspace.enter(Columns())
     for name in ("warehouse_messages", "warehouse_deliveries"):
         rows, expected = (sorted(night.report.workspace.fetch(name), key=repr) for night in (one, other))
         assert rows == expected and rows, name

@@ -10,6 +10,7 @@ from roamcast.analytics.report.page import BYTES_MAX
 
 VOID = {"meta", "br", "link", "img"}
 SVG = re.compile(r"<svg.*?</svg>", re.DOTALL)
+OWN_PAGE = re.compile(r"(\.\./)?(index|\d{4}-\d\d-\d\d/report)\.html")
 
 
 class NestingParser(HTMLParser):
@@ -21,16 +22,17 @@ class NestingParser(HTMLParser):
         self.seen: set[str] = set()
         self.attributes: set[str] = set()
         self.words: list[str] = []
+        self.links: list[str] = []
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.seen.add(tag)
-        self.attributes |= {name for name, _ in attrs}
+        self.handle_startendtag(tag, attrs)
         if tag not in VOID:
             self.open.append(tag)
 
     def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.seen.add(tag)
         self.attributes |= {name for name, _ in attrs}
+        self.links += [value or "" for name, value in attrs if name == "href"]
 
     def handle_endtag(self, tag: str) -> None:
         assert self.open and self.open.pop() == tag, (tag, self.getpos())
@@ -48,7 +50,8 @@ def checked(made: str) -> NestingParser:
     parser.close()
     assert not parser.open
     assert not parser.seen & {"script", "link", "img", "iframe", "object", "base", "form"}
-    assert not {name for name in parser.attributes if name.startswith("on")} | (parser.attributes & {"src", "href"})
+    assert not {name for name in parser.attributes if name.startswith("on")} | (parser.attributes & {"src"})
+    assert all(map(OWN_PAGE.fullmatch, parser.links)), parser.links
     assert "url(" not in made and "@import" not in made
     for svg in SVG.findall(made):
         tree = ElementTree.fromstring(svg)

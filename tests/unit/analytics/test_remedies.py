@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -12,12 +14,17 @@ import pytest
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.report import plain
+from roamcast.analytics.report.kinds import KINDS
 from roamcast.analytics.report.page import page
 from roamcast.analytics.report.summary import summary
-from tests.unit.analytics.audit_world import story
+from roamcast.mss_station.cli import main as mss_station
+from roamcast.transport.segment.reader import read_header
+from tests.unit.analytics.audit_world import A, B, story
 from tests.unit.analytics.auditing import run_night, run_whole
-from tests.unit.analytics.reports import DAY, about
-from tests.unit.analytics.signed_logs import audited, folder, load, upload
+from tests.unit.analytics.midnight import MIDNIGHT
+from tests.unit.analytics.reports import DAY, about, summary_of
+from tests.unit.analytics.segment_files import encode
+from tests.unit.analytics.signed_logs import SECRETS, audited, folder, load, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
@@ -78,6 +85,56 @@ def test_a_destination_is_shown_without_its_password(logs: Path) -> None:
     (logs / "g").rename(logs / "renamed")
     made = summary(audited(logs), about(WHOLE, logs="memory://user:Xyzzy@store/logs"))
     assert "DIR memory://store/logs`" in made["missing"]["remedy"]
+
+
+def test_every_suggested_command_exists(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    commands = {command for kind in KINDS.values() for command in re.findall(r"`mss-station (.*?)`", kind.remedy)}
+    assert len(commands) > 5
+    for command in sorted(commands):  # a usage error would raise SystemExit, before the command looks at the directory
+        mss_station([str(tmp_path) if word == "DIR" else word for word in shlex.split(command)])
+        assert str(tmp_path) in capsys.readouterr().err, command
+
+
+def test_only_a_station_that_can_start_is_to_be_started() -> None:
+    world = story()
+
+    def remedy() -> str:
+        segments = [each for each in world.segments() if each.station == 1]
+        return str(summary(run_whole(segments), about(WHOLE))["missing"]["remedy"])
+
+    assert remedy().startswith("If a station is down, start it first")
+    world.log_retired(2, station=1)
+    assert remedy().startswith("Run `mss-station logs upload") and "cannot start again" in remedy()
+
+
+def test_only_a_run_that_writes_the_table_of_discards_names_it() -> None:
+    world = story()
+    world.send(A, to=B)
+    world.replicate()
+    world.log_expired(B, station=2)
+    night, whole = summary_of(world), summary(run_whole(world.segments()), about(WHOLE))
+    assert "warehouse/discards" in page(night)
+    assert "warehouse" not in page(whole) and "audit the day of the discard" in page(whole)
+
+
+def test_an_undecided_verdict_has_advice_although_no_log_is_missing() -> None:
+    world = story()
+    world.log_posted(1, station=1, to=2)
+    world.now += 200_000_000_000
+    for station in (1, 2):
+        world.log_host(A, station=station)
+    made = summary(run_whole(world.segments()), about(WHOLE))
+    assert made["verdict"] == "undecided" and not made["missing"]["count"]
+    assert f"What to do: {made['findings'][0]['remedy']}" in plain.text(made)
+
+
+def test_two_versions_of_a_segment_are_to_be_moved_because_no_repair_replaces_them(logs: Path) -> None:
+    original = folder(logs, 2) / "00000001.rclog"
+    other = encode(story().logs[2][:-1], read_header(original.read_bytes()), MIDNIGHT, SECRETS[2].sign)
+    (shutil.copytree(folder(logs, 2), logs / "restored") / original.name).write_bytes(other)
+    made = reported(logs)
+    assert made["missing"]["list"][0]["kind"] == "segment_fork"
+    assert made["missing"]["remedy"].startswith("Move all copies") and "--repair" not in made["missing"]["remedy"]
 
 
 def test_a_day_before_the_logs_names_their_first_day(logs: Path) -> None:

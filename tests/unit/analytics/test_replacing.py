@@ -301,9 +301,11 @@ def test_late_logs_do_not_make_up_for_the_state_that_a_release_had(home: Path, r
 
 @pytest.mark.long
 def test_old_and_new_partitions_can_be_read_together(released: Path) -> None:
-    before = rows(released, "deliveries")
+    before = {name: rows(released, name) for name in ("deliveries", "messages")}
     for day in RELEASED_DAYS[:2]:
         assert audit(released, day) == 0
-        table = duckdb.sql(f"SELECT * FROM '{released}/out/warehouse/deliveries/*/*.parquet'").to_arrow_table()
-        assert len(table) == len(before) and rows(released, "deliveries") == before
+        for name, expected in before.items():
+            table = duckdb.sql(f"SELECT * FROM '{released}/out/warehouse/{name}/*/*.parquet'").to_arrow_table()
+            assert len(table) == len(expected) and rows(released, name) == expected
+    assert "key" in pq.read_table(released / f"out/warehouse/messages/day={day}").column_names
     assert "offline_us" in pq.read_table(released / f"out/warehouse/deliveries/day={day}").column_names

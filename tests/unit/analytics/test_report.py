@@ -19,7 +19,7 @@ from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
 from roamcast.analytics.report import figures, kinds, percentiles
 from roamcast.analytics.report.formatting import duration, shown
-from roamcast.analytics.report.plain import missing, text
+from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import EXAMPLES, summary
 from tests.unit.analytics import simulated
 from tests.unit.analytics.anomalies import CASES, EVIDENCE
@@ -55,7 +55,8 @@ def test_a_clean_night() -> None:
     assert one["segments_closed"] + two["segments_closed"] == counts["segments"]
     assert made["hosts"]["clean"] == 3 and [row["host"] for row in made["hosts"]["worst"]]
     assert "CLEAN: On" in text(made) and "1 station1" in text(made)
-    assert "Evidence: The stations' logs; 0 of 3 hosts have a journal. Only a journal shows" in text(made)
+    assert "What the logs cannot show: The verdict rests on the stations' logs. 0 of 3 hosts have a" in text(made)
+    assert "journal, in which the agent records what its application received. Only a journal shows" in text(made)
     assert "No log shows whether a station recorded a sender's ttl correctly." in text(made)
 
 
@@ -95,7 +96,8 @@ def test_an_undecided_night_names_the_station() -> None:
     assert made["missing"]["stations"] == [1, 2] and made["missing"]["count"] == 2
     assert "station station1 ends before the end of the day, and 1 more like it" in made["sentence"]
     assert "mss-station logs upload" in made["missing"]["remedy"]
-    assert missing(made) == [f"the log of station station{i} ends before the end of the day" for i in (1, 2)]
+    lines = "".join(f"  the log of station station{i} ends before the end of the day\n" for i in (1, 2))
+    assert f"\nmissing:\n{lines}\n" in text(made)
     assert "missing:\n  the log of station station1" in text(made)
 
 

@@ -48,10 +48,26 @@ def test_a_violation_is_reported_with_its_rows() -> None:
 def test_a_finding_says_who_missed_whose_message_and_when_before_any_id() -> None:
     made = summary_of(skipped(story()))
     second = (story().find(2, "order", slot=2, n=3)[0] - audit_world.NOON) // 1_000_000
-    lead = f"host ann missed the broadcast that bob sent on 2027-01-15 at 12:00:{second} UTC"
+    lead = f"host ann missed the broadcast that bob sent on 2027-01-15 at 12:00:{second} UTC (key bob/77/2)"
     assert made["findings"][0]["examples"][1]["lead"] == lead
     for shown in ("".join(checked(page(made)).words), text(made)):
         assert 0 < shown.index(f"H{lead[1:]}.") < shown.index("2:3")
+
+
+@pytest.mark.usefixtures("without_charts")
+def test_headings_say_what_to_do_and_what_is_not_known() -> None:
+    made = page(summary_of(skipped(story())))
+    assert "<b>What to do:</b> Ask the sender" in made
+    assert "a journal, in which the agent records" in made.split("<h2>What the logs cannot show</h2>")[1]
+
+
+@pytest.mark.usefixtures("without_charts")
+def test_equal_doubts_are_listed_once() -> None:
+    made = summary_of(whole=False)
+    doubts = [made["coverage"]["doubts"][0] | {"witness": f"host {name} is in doubt"} for name in ("ann", "ann", "bob")]
+    made["coverage"] |= {"doubts": doubts, "doubt_count": 5}
+    for shown in (page(made), text(made)):
+        assert [shown.count(each) for each in ("ann is in doubt", "bob is in doubt", "and 2 more")] == [1, 1, 1]
 
 
 def test_every_lead_belongs_to_a_kind_of_finding() -> None:
@@ -116,6 +132,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     example = {
         "host": bad, "station": 1, "wall": 1, "count": 9, "witness": bad, "message": "1:1", "other": "",
         "place": None, "other_place": None, "sender": bad, "lead": bad, "log": [spot] * 10,
+        "key": bad[:100], "other_key": bad[1:100],
     }  # fmt: skip
     made["findings"] = [
         {"kind": kind, "severity": severity, "count": 10**9, "rows": 10**6, "hosts": 10**5,
@@ -126,7 +143,7 @@ def grown(made: dict[str, Any]) -> dict[str, Any]:
     host = {**made["hosts"]["worst"][0], "host": bad, "why": bad}
     made["hosts"] |= {"worst": [host] * 100, "slowest": [{**host, "p99_us": 10**13}] * 12}
     made["counts"]["hosts"] = 10**6
-    made["run"] = dict.fromkeys(made["run"], bad) | {"begun": 1, "ended": 2, "reopened": [DAY] * 7}
+    made["run"] = dict.fromkeys(made["run"], bad) | {"begun": 1, "ended": 2, "previous": DAY, "reopened": [DAY] * 7}
     return made
 
 

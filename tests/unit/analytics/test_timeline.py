@@ -60,7 +60,7 @@ def test_each_message_has_its_own_timeline(tmp_path: Path) -> None:
 def test_a_direct_message(tmp_path: Path) -> None:
     text = published(story(), tmp_path).of_message(1, 4)
     assert events(text) == [
-        ("station1", "1:4 is accepted: a direct message to bob, number 2 of ann, sent at session 1, position 5"),
+        ("station1", "1:4 is accepted: a direct message to bob, key ann/4294967291/2, sent at session 1, position 5"),
         ("station1", "1:4 is ordered at position 6"),
         ("station2", "1:4 is ordered at position 6"),
         ("station2", "bob acknowledges it in session 1, position 6"),
@@ -77,14 +77,16 @@ def test_topics_have_their_names_unless_the_tables_are_older(tmp_path: Path) -> 
     night, output = run_whole(topics().segments(size=1000)), DirectoryOutput(tmp_path)
     publish(output, night, about(WHOLE), names=Names.of(night.report, {TOPIC: "news"}))
     text = Timelines(engine(), output, WHOLE).of_host("bob")
-    assert "a message on topic news, number 1" in text and "the presence of host ann, online" in text
+    assert "a message on topic news, key " in text and "the presence of host ann, online" in text
     (tmp_path / WHOLE / "tables" / "topics.parquet").unlink()
     assert "a message on topic 7," in Timelines(engine(), output, WHOLE).of_message(2, 3)
 
 
 def test_a_resent_message_shows_both_entries(tmp_path: Path) -> None:
     world, first, second = resent_broadcast()
-    text = published(world, tmp_path).of_message(*first)
+    timelines = published(world, tmp_path)
+    text = timelines.of_message(*first)
+    assert timelines.of_key("cid", 12, 1) == text
     assert "{}:{} is accepted".format(*second) in text and text.count("as a duplicate") == 2
     assert sorted(re.findall(r"(\w+) acknowledges", text)) == ["ann", "bob", "cid"]
 
@@ -157,6 +159,9 @@ def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     published(story(), tmp_path)
     for options, code, said in (
         (["--date", "all", "--message", "1:4"], 0, "Message 1:4: a direct message to bob"),
+        (["--date", "all", "--message", "ann/4294967291/2"], 0, "Message 1:4: a direct message to bob"),
+        (["--date", "all", "--message", "ann/77/2"], 3, "message ann/77/2 is not in the tables"),
+        (["--date", "all", "--message", "o'hara/77/2"], 3, "message o'hara/77/2 is not in the tables"),
         (["--date", "all", "--host", "ann"], 0, "Host ann"),
         (["--date", "all", "--message", "1:99"], 3, "message 1:99 is not in the tables: none of the audited logs"),
         (["--date", "all", "--host", "o'hara"], 3, "no host is named"),

@@ -128,7 +128,7 @@ def test_the_index_shows_every_day_and_every_gap() -> None:
     made = page(HISTORY)
     links = re.findall(r' href="(.*?)"', made)
     assert set(links) == {f"{day}/report.html" for day in HISTORY}
-    words = " ".join(checked(re.sub(r' href="\d{4}-\d\d-\d\d/report\.html"', "", made)).words)
+    words = " ".join(checked(made).words)
     for said in ("1 clean, 1 violated and 1 undecided", "1,234", "1.50 ms", "2.00 s", "--date 2027-01-12..2027-01-14"):
         assert said in words
     assert "2 violations; audited again with late logs" in words and "waits for logs" in words
@@ -151,6 +151,34 @@ def test_a_recent_violation_heads_the_index(without_charts: None) -> None:
     found_late = old | {"2027-01-17": HISTORY["2027-01-11"]}
     assert "Late logs show violations on 2027-01-10. The latest" in banner(found_late)
     assert banner(found_late | {"2027-01-18": clean}).startswith("violated Violated on 2027-01-10")
+
+
+def test_the_index_lists_the_days_since_the_last_audited_one(without_charts: None) -> None:
+    punctual, late = ({"2027-01-01": Day(TOTALS, "", span(day)[0], [])} for day in ("2027-01-02", "2027-01-04"))
+    assert banner(punctual).startswith("clean Clean") and "ot audited" not in page(punctual)
+    assert banner(late).startswith("undecided Out of date The latest audited day")
+    assert "Add 2 days with <code>--date 2027-01-02..2027-01-03</code>" in page(late)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("without_charts")
+def test_the_links_and_commands_of_a_report_work(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    home = tmp_path / "ada's audit"
+    upload(three_days(loses_on=2), home / "logs")
+    assert [audit(home, day) for day in (DAYS[0], DAYS[2], "all")] == [0, 1, 1]
+    said = capsys.readouterr().out
+    pages = {path.parent.name: checked(path.read_text()) for path in home.glob("out/*/report.html")}
+    assert {day: each.links for day, each in pages.items()} == {
+        DAYS[0]: ["../index.html"],
+        DAYS[2]: [f"../{DAYS[0]}/report.html", "../index.html"],
+        "all": [],
+    }
+    assert all((home / "out" / day / link).exists() for day, each in pages.items() for link in each.links)
+    for day, command in zip((DAYS[2], "all"), re.findall(r"Timeline: (.*)", said), strict=True):
+        [example] = report(home, day)["findings"][0]["examples"]
+        assert command in pages[day].words and command.endswith(f" --message {example['key']}")
+        assert cli.main(shlex.split(command)[1:]) == 0
+        assert capsys.readouterr().out.startswith(f"Message {example['message']}: a direct message to bob, key ann/")
 
 
 def test_the_index_shows_the_latency_online_first_and_days_that_lack_it() -> None:

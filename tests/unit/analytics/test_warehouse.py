@@ -11,9 +11,12 @@ from typing import Any
 
 import pytest
 
+from roamcast.analytics.engines.workspace import ref
+from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.report.formatting import duration
 from roamcast.analytics.warehouse import schemas
 from tests.unit.analytics.audit_world import STEP, A, C, story
+from tests.unit.analytics.auditing import run_whole
 from tests.unit.analytics.uploads import DAYS, audit, report, rows, three_days, upload
 
 pytestmark = pytest.mark.usefixtures("without_charts", "days_are_over")
@@ -62,6 +65,9 @@ def test_rows_have_names_and_times(in_order: dict[str, list[dict[str, Any]]]) ->
         assert row["delivered_at"] - row["sent_at"] == timedelta(microseconds=row["latency_us"]) > timedelta(0)
         assert str(row["delivered_at"].date()) == row["day"]
     assert {row["offline_us"] for row in in_order["deliveries"]} == {0}, "cid is slow, but it stays attached"
+    for row in in_order["messages"]:
+        prefix = {"ann": "ann/4294967291", "bob": "bob/77"}.get(row["sender"])
+        assert row["key"] == (prefix and f"{prefix}/{row['number']}")
     [lost] = in_order["findings"]
     assert (lost["kind"], lost["host"], lost["station"], lost["day"]) == ("missing", "bob", "south", DAYS[1])
     assert "at station south" in lost["witness"]
@@ -92,6 +98,22 @@ def test_the_rows_of_deliveries_can_be_turned_off(in_order: dict[str, list[dict[
     assert rows(tmp_path, "deliveries") == [] and report(tmp_path, DAYS[0])["counts"]["deliveries"]
     assert rows(tmp_path, "daily") == [row for row in in_order["daily"] if row["day"] == DAYS[0]]
     assert "#7" in {row["topic"] for row in rows(tmp_path, "messages")}, "older stations upload no names of topics"
+
+
+@pytest.mark.parametrize("logged_by", ["hello", "handoff"])
+def test_an_acknowledgement_with_a_later_connection_is_no_online_time(logged_by: str) -> None:
+    world = story()
+    slot, n = world.send(A, to=C)
+    world.replicate()
+    world.now += 1_000 * STEP
+    world.ack(C)
+    ack = world.logs[1].pop()
+    world.attach(C, 2)
+    if logged_by == "handoff":  # the former station is running, and logs both in one tick
+        world.logs[1].insert(-1, [world.find(1, "handoff", host=C)[0], *ack[1:]])
+    claims = run_whole(world.segments()).report.workspace.rows(f"SELECT * FROM {ref('counted_claims')}")
+    [late] = [row for row in claims if split_id(row["id"]) == (slot, n)]
+    assert late["offline"] == late["wall"] - late["sent_at"] > 1_000 * STEP
 
 
 def test_the_time_offline_is_told_apart(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from roamcast.mss_station.system.files import read_signing_key, read_station
 from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text, read_keys
 from roamcast.transport.segment.reader import read_header
 from roamcast.transport.segment.rows import completed
-from tests.unit.analytics.audit_world import story
+from tests.unit.analytics.audit_world import C, story
 from tests.unit.analytics.segment_files import encode, write
 
 pytestmark = pytest.mark.full
@@ -143,9 +143,13 @@ def test_a_url_with_one_slash_is_not_taken_for_a_local_folder(
 
 def test_a_segment_is_shown_row_by_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     world = story()
+    for _ in range(6):  # so that the first half of the log has a message
+        world.ack(C)
     path = write(world, tmp_path)[0]
     assert main(["logs", "show", str(path), "--json"]) == 0
     events = json.loads(capsys.readouterr().out)["events"]
+    keys = {(event["slot"], event["n"]): event.pop("key") for event in events if "key" in event}
+    assert keys == {(1, 3): "ann/4294967291/1"}
     logged = world.logs[1][: len(world.logs[1]) // 2]
     assert [list(event.values()) for event in events] == [
         [row, wall, event, *completed(event, values)] for row, (wall, event, values) in enumerate(logged)
