@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
@@ -18,12 +19,15 @@ LISTED_MAX = 100
 
 INFERRED = {
     "older_station": "from a station before version 0.6.0",
-    "no_count": "without a logged count (as after a crash or failover)",
+    "no_count": "without a logged count (as after a crash)",
     "subscription_ended": "acknowledged around the end of a subscription",
     "subscription_contested": "acknowledged during a contested subscription",
     "mismatch": "in a stretch whose count or hash differs",
 }
 """The reasons for which no station's count confirms a delivery, with their words."""
+
+UNCHECKED = INFERRED | {"gap": "in doubt because of a gap in the logs"}
+"""The reasons for which neither a count nor a journal confirms a delivery, with their words."""
 
 OPTIONAL = {
     "subscription_ended": "in flight when a subscription ended",
@@ -42,16 +46,26 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     doubts.sort(key=lambda doubt: doubt.since, reverse=True)
     doubts.sort(key=lambda doubt: (bool(doubt.host), not doubt.affects_day))
     unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
-    # Several gaps may leave the same message in doubt, but only one of them counts it.
-    unchecked_deliveries = sum(doubt.deliveries for doubt in doubts if doubt.affects_day)
+    by_host = Counter[tuple[int, str]]()
+    for row in report.workspace.fetch("unchecked_counts"):
+        by_host[report.roster.clients[row["client"]][0], row["reason"]] += row["unchecked"]
+    checked = deliveries - by_host.total()
+    for doubt in doubts:  # several gaps may leave the same message in doubt, but only one of them counts it
+        if doubt.affects_day and doubt.deliveries:
+            by_host[doubt.host, "gap"] += doubt.deliveries
     inferred = _by_reason(report, "inferred_counts", INFERRED)
     content = {
         "hosts": {"checked": report.hosts.num_rows - len(unchecked), "unchecked": len(unchecked)},
-        "deliveries": {"checked": deliveries, "unchecked": unchecked_deliveries},
+        "deliveries": {"checked": checked, "unchecked": by_host.total()},
         "counted": deliveries - sum(inferred.values()),
         "inferred": inferred,
         "optional": _by_reason(report, "optional_counts", OPTIONAL),
         "unchecked_hosts": [shown(name) for name in unchecked[:LISTED_MAX]],
+        "unchecked_delivery_hosts": len({host for host, _ in by_host}),
+        "unchecked_deliveries": [
+            {"host": _name(host, names), "deliveries": number, "reason": reason}
+            for (host, reason), number in sorted(by_host.items(), key=lambda each: (-each[1], each[0]))[:LISTED_MAX]
+        ],
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
     }
@@ -60,11 +74,28 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     return content | {"sentence": _sentence(content, unsent, [doubt for doubt in doubts if not doubt.host])}
 
 
+def unchecked_lines(content: Mapping[str, Any], limit: int) -> list[str]:
+    """Return the first `limit` entries of `unchecked_deliveries` in words, and how many deliveries they leave out."""
+    listed = content["unchecked_deliveries"][:limit]
+    lines = [f"host {each['host']}: {_deliveries(each['deliveries'])} {UNCHECKED[each['reason']]}" for each in listed]
+    if rest := content["deliveries"]["unchecked"] - sum(each["deliveries"] for each in listed):
+        lines.append(f"and {count(rest)} more, to {counted(content['unchecked_delivery_hosts'], 'host')} in all")
+    return lines
+
+
+def _deliveries(number: int) -> str:
+    return counted(number, "delivery", "deliveries")
+
+
+def _name(host: int, names: Names) -> str:
+    return shown(names.hosts.get(host, f"#{host}")) if host else ""
+
+
 def describe(entry: Mapping[str, Any]) -> str:
     """Return an entry of `doubts` in words."""
     notes = [f"since {entry['since']}"] if entry["since"] else []
     if entry["deliveries"]:
-        notes.append(f"{counted(entry['deliveries'], 'delivery', 'deliveries')} in doubt")
+        notes.append(f"{_deliveries(entry['deliveries'])} in doubt")
     if not entry["affects_day"]:
         notes.append("outside this verdict")
     return f"{entry['witness']} ({'; '.join(notes)})" if notes else str(entry["witness"])
@@ -75,7 +106,7 @@ def _by_reason(report: Report, query: str, reasons: Mapping[str, str]) -> dict[s
 
 
 def _entry(doubt: Doubt, names: Names, is_waiting: bool) -> dict[str, Any]:
-    host = shown(names.hosts.get(doubt.host, f"#{doubt.host}")) if doubt.host else ""
+    host = _name(doubt.host, names)
     return {
         "station": doubt.station,
         "host": host,
@@ -95,25 +126,28 @@ def _reasons(numbers: Mapping[str, int], words: Mapping[str, str]) -> str:
 
 def _about_deliveries(content: Mapping[str, Any]) -> str:
     text = "The logs show no deliveries."
-    if total := content["deliveries"]["checked"]:
-        deliveries = counted(total, "delivery", "deliveries")
-        text = f"The logs show {deliveries}, and the stations counted {count(content['counted'])} of them as sent."
+    if total := content["counted"] + sum(content["inferred"].values()):
+        text = (
+            f"The logs show {_deliveries(total)}, and the stations counted {count(content['counted'])} of them as sent."
+        )
     if inferred := _reasons(content["inferred"], INFERRED):
         text += f" The rest are only inferred from acknowledgements: {inferred}."
+        if journaled := content["deliveries"]["checked"] - content["counted"]:
+            text += f" Journals confirm {count(journaled)} of those."
     if optional := _reasons(content["optional"], OPTIONAL):
         text += f" Optional deliveries may or may not have happened: {optional}."
     return text
 
 
 def _sentence(content: Mapping[str, Any], unsent: int, gaps: list[Doubt]) -> str:
-    hosts, deliveries = content["hosts"], content["deliveries"]
+    hosts, unchecked = content["hosts"], content["deliveries"]["unchecked"]
     text = f"{counted(unsent, 'message was', 'messages were')} owed and never sent. " if unsent else ""
     text += _about_deliveries(content)
+    if unchecked:
+        text += f" {counted(unchecked, 'delivery is', 'deliveries are')} unchecked."
     if hosts["unchecked"]:
-        text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full"
-        more = counted(deliveries["unchecked"], "further delivery", "further deliveries")
-        text += f", which leaves {more} in doubt." if deliveries["unchecked"] else "."
-    elif hosts["checked"]:
+        text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full."
+    elif hosts["checked"] and not unchecked:
         text += f" {counted(hosts['checked'], 'host was', 'hosts were')} checked."
     if any(gap.affects_day for gap in gaps):
         text += " The missing logs may hold other hosts and deliveries."

@@ -9,7 +9,7 @@ from tabulate import tabulate
 
 from roamcast.analytics.model.tables import INFO, VIOLATION
 from roamcast.analytics.report import retention
-from roamcast.analytics.report.coverage import describe
+from roamcast.analytics.report.coverage import describe, unchecked_lines
 from roamcast.analytics.report.formatting import duration, sentence, share, shown
 from roamcast.analytics.report.kinds import heading_count, kind_of
 from roamcast.analytics.report.remedies import timeline_commands
@@ -57,9 +57,10 @@ def headline(summary: Mapping[str, Any]) -> str:
 
 
 def unchecked(coverage: Mapping[str, Any], limit: int) -> list[str]:
-    """Return up to `limit` lines about what was not checked. The devices of one host can have equal doubts."""
+    """Return up to `limit` doubts, and as many hosts with unchecked deliveries. Devices can have equal doubts."""
     lines = list(dict.fromkeys(map(describe, coverage["doubts"])))
-    return _first(lines, limit, len(lines) + coverage["doubt_count"] - len(coverage["doubts"]))
+    total = len(lines) + coverage["doubt_count"] - len(coverage["doubts"])
+    return _first(lines, limit, total) + unchecked_lines(coverage, limit)
 
 
 def _first(lines: Sequence[str], limit: int, total: int) -> list[str]:

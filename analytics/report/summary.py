@@ -260,16 +260,14 @@ def _sentence(content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], nam
 
 
 def _assurance(covered: Mapping[str, Any]) -> str:
-    """Return the claim of a clean verdict. Only a station's count shows that it has left nothing out."""
-    inferred = sum(covered["inferred"].values())
-    if not covered["counted"]:
-        return "no violation was found" + (", but all deliveries are only inferred" if inferred else "")
+    """Return the claim of a clean verdict. Only a count or a journal shows that a station has left nothing out."""
+    checked, unchecked = covered["deliveries"]["checked"], covered["deliveries"]["unchecked"]
+    if not checked:
+        return "no violation was found" + (", but all deliveries are unchecked" if unchecked else "")
     text = "nothing was lost, doubled or out of order"
-    if inferred or any(covered["optional"].values()):
-        text += f" in {counted(covered['counted'], 'counted delivery', 'counted deliveries')}"
-    if inferred:
-        text += f", and no violation was found in {counted(inferred, 'inferred one')}"
-    return text
+    if unchecked or any(covered["optional"].values()):
+        text += f" in {counted(checked, 'checked delivery', 'checked deliveries')}"
+    return f"{text}, but {counted(unchecked, 'is', 'are')} unchecked" if unchecked else text
 
 
 def _violated(when: str, content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], names: Names) -> str:

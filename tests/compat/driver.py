@@ -36,6 +36,7 @@ class Driver:
     def __init__(self) -> None:
         self._agents: dict[str, Any] = {}
         self._traffic: dict[str, Traffic] = {}
+        self._held: dict[str, list[Any]] = {}
 
     def command(self, program: str, *arguments: str) -> tuple[int, str, str]:
         """Return the exit code, stdout and stderr of a command."""
@@ -106,6 +107,17 @@ class Driver:
         event = self._agents[host].receive(TIMEOUT_S)
         event.ack()
         return tuple(getattr(event, name) for name in names)
+
+    def hold_until(self, host: str, last: bytes) -> list[tuple[bytes, tuple[int, int]]]:
+        """Receive the messages up to the body `last` without acknowledging them, and return their bodies and ids."""
+        held = self._held[host] = []
+        while not held or held[-1].body != last:
+            held.append(self._agents[host].receive(TIMEOUT_S))
+        return [(event.body, tuple(event.id)) for event in held]
+
+    def acknowledge_held(self, host: str) -> None:
+        for event in self._held.pop(host):
+            event.ack()
 
     def acknowledge_offline(self, host: str) -> None:
         """Acknowledge the next event after the agent has gone offline, so that its station does not learn of it."""

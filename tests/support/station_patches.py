@@ -9,6 +9,7 @@ from roamcast.middleware.model.settings import DAY
 from roamcast.middleware.state.queues import Queues
 from roamcast.middleware.state.station import StationState
 from roamcast.mss_station.log import writer
+from roamcast.mss_station.runtime import dispatch
 from roamcast.transport.wire.host_fast import decode_item
 
 OMITTED = "m3"
@@ -43,6 +44,22 @@ def omit_from_frames() -> None:
         emit(downlink, channels, prev, last, [each for each in entries if not _is_omitted(each[1].item)])
 
     Downlink._emit = emit_others
+
+
+def omit_when_loading() -> None:
+    """Leave a message out when the driver loads the payloads of a frame."""
+    encoded = dispatch.Dispatcher._encoded
+    dispatch.Dispatcher._encoded = lambda *arguments: [each for each in encoded(*arguments) if not _is_omitted(each[1])]
+
+
+def omit_when_encoding() -> None:
+    """Leave a message out of the bytes of a frame."""
+    encode = dispatch.encode_msg
+
+    def encode_others(prev, last, entries, *more, **options):
+        return encode(prev, last, [each for each in entries if not _is_omitted(each[1])], *more, **options)
+
+    dispatch.encode_msg = encode_others
 
 
 def announce_removals() -> None:

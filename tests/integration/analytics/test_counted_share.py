@@ -29,4 +29,6 @@ def test_without_crashes_95_percent_of_the_deliveries_are_counted(tmp_path: Path
         assert run.perform()
     assert run.faults.station_crashes + run.faults.agent_crashes == 0
     coverage = json.loads((tmp_path / "audit/all/report.json").read_text())["coverage"]
-    assert coverage["counted"] / coverage["deliveries"]["checked"] >= 0.95, coverage["sentence"]
+    assert coverage["counted"] / (coverage["counted"] + sum(coverage["inferred"].values())) >= 0.95, coverage[
+        "sentence"
+    ]

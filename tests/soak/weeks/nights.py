@@ -90,7 +90,7 @@ class Nights:
             yield from _some("deliveries are omitted", filter(self._is_provable, omitted))
 
         coverage = report["coverage"]
-        if coverage["deliveries"]["checked"] != len(rows):
+        if coverage["counted"] + sum(coverage["inferred"].values()) != len(rows):
             yield f"{len(rows)} rows, and {coverage['sentence']}"
         if omitted and not coverage["doubts"]:
             yield "deliveries are omitted without a reason"

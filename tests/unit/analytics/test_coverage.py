@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.analytics.report.coverage import unchecked_lines
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, entry_hash
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import NOON, STEP, A, B, C, resume, story
+from tests.unit.analytics.night_series import nights
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.restating_world import RestatingWorld
 from tests.unit.analytics.topic_world import DAY, FAMILY, OTHER, TOPIC, attach_with_spool
@@ -21,7 +23,7 @@ BEFORE_MIDNIGHT = NOON + DAY // 2 - 25 * STEP
 """A time whose entries the first night leaves unsettled, so that the second one reads them again."""
 
 
-def test_only_counted_deliveries_are_said_not_to_be_lost(tmp_path: Path) -> None:
+def test_only_counted_deliveries_are_said_not_to_be_lost(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     world = story()
     hashes = [entry_hash(*values[1:4]) for _, _, values in world.journal[C]]
     _, _, ack = world.find(1, "ack", host=C, c=world.acked[C])
@@ -29,12 +31,28 @@ def test_only_counted_deliveries_are_said_not_to_be_lost(tmp_path: Path) -> None
     upload(world, tmp_path / "logs")
     assert audit(tmp_path, DAYS[0]) == 0
     made, [daily] = report(tmp_path, DAYS[0]), rows(tmp_path, "daily")
-    assert "out of order in 5 counted deliveries, and no violation was found in 11 inferred ones" in made["sentence"]
+    assert "out of order in 5 checked deliveries, but 11 are unchecked" in made["sentence"]
     assert made["coverage"]["sentence"] == (
         "The logs show 16 deliveries, and the stations counted 5 of them as sent. The rest are only inferred from "
-        "acknowledgements: 11 from a station before version 0.6.0. 3 hosts were checked."
+        "acknowledgements: 11 from a station before version 0.6.0. 11 deliveries are unchecked."
     )
     assert [daily[name] for name in ("counted", "inferred", "inferred_older_station")] == [5, 11, 11]
+    assert made["coverage"]["deliveries"] == {"checked": 5, "unchecked": 11}
+    assert made["coverage"]["unchecked_delivery_hosts"] == 2
+    listed = made["coverage"]["unchecked_deliveries"]
+    assert [(each["deliveries"], each["reason"]) for each in listed] == [(6, "older_station"), (5, "older_station")]
+    assert {each["host"] for each in listed} == {"ann", "bob"}
+    for shown in (capsys.readouterr().out, (tmp_path / "out" / DAYS[0] / "report.html").read_text()):
+        assert f"host {listed[0]['host']}: 6 deliveries from a station before version 0.6.0" in shown
+    assert unchecked_lines(made["coverage"], 1)[1:] == ["and 5 more, to 2 hosts in all"]
+
+
+def test_a_journal_confirms_the_deliveries_that_no_count_covers() -> None:
+    [night] = nights(story().segments(journals=(A, B, C)), range(1))
+    coverage = summary(night, about())["coverage"]
+    assert (coverage["counted"], coverage["deliveries"]) == (0, {"checked": 16, "unchecked": 0})
+    assert coverage["unchecked_deliveries"] == []
+    assert "Journals confirm 16 of those." in coverage["sentence"]
 
 
 def optional_by_night(world: RestatingWorld, reason: str) -> list[int]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.model.delivery_log import UNACKED
+from roamcast.middleware.model.delivery_log import NO_COUNT, UNACKED, entry_hash
 from roamcast.middleware.model.host_frames import Msg
+from roamcast.middleware.model.sent_entries import SentEntries, record_frame
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.analytics.logged_group import LoggedGroup
 
@@ -100,3 +101,10 @@ def test_a_session_whose_frames_are_all_acknowledged_logs_nothing_more(monkeypat
     a.move(3)
     assert a.station == 3
     assert UNACKED not in {event for _, event, _ in net.logs[1]}
+
+
+def test_an_acknowledgement_of_a_frame_that_is_not_yet_encoded_leaves_its_count_to_the_next() -> None:
+    sent = SentEntries(0)
+    assert sent.acknowledge(1) == NO_COUNT
+    record_frame([sent], 2, [(1, 3, 7)])
+    assert sent.acknowledge(2) == (2, 1, entry_hash(1, 3, 7))

@@ -441,3 +441,12 @@ def test_an_agent_reads_a_message_with_few_calls() -> None:
     with counting_calls() as calls:
         decode_down(frame)
     assert calls.count < 60 * 300
+
+
+@pytest.mark.parametrize("slot", [0, 23, 24, limits.SLOT_MAX])
+def test_a_msg_reports_the_ids_in_its_bytes(slot: int) -> None:
+    numbers = [1, 23, 24, 255, 256, 65_535, 65_536, (1 << 32) - 1, 1 << 32, limits.COUNTER_MAX]
+    entries = [(at, encode_item(replace(BROADCAST, slot=slot, n=n))) for at, n in enumerate(numbers, 1)]
+    encoded: list[tuple[int, int, int]] = []
+    assert encode_msg(0, 10, entries, encoded=encoded) == encode_msg(0, 10, entries)
+    assert encoded == [(at, slot, n) for at, n in enumerate(numbers, 1)]
