@@ -15,12 +15,15 @@ UNLIMITED_FROM: Final = 2**62
 def memory_limit(process: Path = Path("/proc/self")) -> int | None:
     """Return the lowest limit on memory, in bytes, of the process's control group and that group's ancestors.
 
+    That includes `memory.high`, above which the kernel throttles a group instead of ending it.
+
     The result is None if there is no limit or it cannot be read, as on other systems. It can exceed the machine's
     memory. Version 2 does not show a container the groups above its own. `process` is the process's folder in /proc.
     """
     values: list[str] = []
     for folder in _memory_groups(process):
-        values += _lines(folder / "memory.max") + _lines(folder / "memory.limit_in_bytes")
+        for name in ("memory.max", "memory.high", "memory.limit_in_bytes"):
+            values += _lines(folder / name)
         # In version 1, this line includes the ancestors that a container cannot see.
         values += (line.removeprefix("hierarchical_memory_limit ") for line in _lines(folder / "memory.stat"))
     return min((int(value) for value in values if value.isdecimal() and 0 < int(value) < UNLIMITED_FROM), default=None)

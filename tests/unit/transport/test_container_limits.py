@@ -11,6 +11,9 @@ V1_UNLIMITED = "9223372036854771712"
 CASES = {
     "container": ("0::/", V2, "/", {"memory.max": "500"}, 500),
     "unlimited": ("0::/a", V2, "/", {"a/memory.max": "max", "a/memory.stat": "anon 7"}, None),
+    "throttled": ("0::/a", V2, "/", {"a/memory.high": "300", "a/memory.max": "max"}, 300),
+    "throttled first": ("0::/a/b", V2, "/", {"a/memory.high": "300", "a/b/memory.max": "500"}, 300),
+    "ended first": ("0::/a", V2, "/", {"a/memory.high": "700", "a/memory.max": "500"}, 500),
     "ancestor": ("0::/a/b:c", V2, "/", {"a/memory.max": "300", "a/b:c/memory.max": "500"}, 300),
     "own group": ("0::/a/b:c", V2, "/", {"a/memory.max": "700", "a/b:c/memory.max": "500", "d/memory.max": "1"}, 500),
     "outside the namespace": ("0::/../b", V2, "/", {"memory.max": "500"}, None),
