@@ -1,8 +1,9 @@
 """A lock on a folder of an object store, which expires when its holder stops renewing it.
 
 A run claims the folder by creating `.lease.N` exclusively, with a random token as its content. N exceeds that of every
-expired claim, so runs that start together compete for one name. The holder renews by rewriting `.lease.TOKEN.alive`,
-and never its claim, which a paused run could otherwise bring back after a takeover.
+expired claim, so runs that start together compete for one name. The holder renews by writing `.lease.TOKEN.K.alive`,
+and never its claim, which a paused run could otherwise bring back after a takeover. K rotates, because some stores
+allow only one write a second to a key.
 
 A new run writes its claim and then looks for renewals, whereas the holder writes a renewal and then looks for claims.
 At least one of them therefore sees the other. All times are the store's, so the clocks of the runs do not matter.
@@ -18,6 +19,7 @@ import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import datetime, timedelta
+from itertools import cycle
 from typing import Any
 
 from roamcast.analytics.storage.interface import PublishError
@@ -45,7 +47,7 @@ class Lease:
         self._root = root
         self._url = url
         self._token = uuid.uuid4().hex
-        self._renewal = f"{self._token}.alive"
+        self._renewals = cycle([f"{self._token}.{number}.alive" for number in range(8)])
         self._claim = ""
 
     @contextmanager
@@ -70,7 +72,7 @@ class Lease:
 
     def confirm(self) -> None:
         """Ensure that no other run can begin for `EXPIRY_SECONDS`. Raises PublishError if one has taken over."""
-        self._system.pipe_file(self._path(self._renewal), b"")
+        self._system.pipe_file(self._path(next(self._renewals)), b"")
         if _last_claim(self._names()) != int(self._claim) or not self._owns(self._claim):
             raise PublishError(
                 f"{self._url}: this run has lost its lock, and publishes nothing more; another audit takes over "
@@ -133,11 +135,13 @@ class Lease:
     def _renew(self) -> None:
         with suppress(Exception):  # an outage matters only if another run takes over, which `confirm` finds
             if self._owns(self._claim):
-                self._system.pipe_file(self._path(self._renewal), b"")
+                self._system.pipe_file(self._path(next(self._renewals)), b"")
 
     def _release(self) -> None:
         with suppress(Exception):  # what cannot be removed expires
-            self._remove(self._renewal)
+            for name in self._names():
+                if name.startswith(self._token):
+                    self._remove(name)
             if self._owns(self._claim):
                 self._remove(self._claim)
 

@@ -32,6 +32,7 @@ PROBE = ".writable"
 TASKS = ".tasks"
 """The folder in a prefix to which other machines write."""
 
+ATTEMPTS_MAX = 10
 COPIES_AT_ONCE = 16
 BLOCK_BYTES = 16 << 20
 """The size of the parts of an upload, each of which is held in memory."""
@@ -54,7 +55,7 @@ class _Remote(NamedTuple):
 
     def can_create(self, name: str) -> bool:
         try:
-            system = self.location.open()[0]
+            system = _patient(self.location.open()[0])
             system.cat_file(f"{self.path}/{PROBE}")
             system.pipe_file(f"{self.path}/{name}", b"")
         except Exception:  # each file system has exceptions of its own
@@ -112,7 +113,7 @@ class ObjectStoreOutput:
         """See `Output`."""
         with ExitStack() as held:
             with _write_errors(f"{self._url}: reports cannot be written here"):
-                self._system.pipe_file(f"{self._root}/{PROBE}", b"")
+                _patient(self._system).pipe_file(f"{self._root}/{PROBE}", b"")
                 with suppress(FileNotFoundError):
                     self._system.rm_file(f"{self._root}/{PROBE}")
                 try:
@@ -292,6 +293,17 @@ def _write_errors(failure: str, remedy: str = "") -> Iterator[None]:
         raise
     except Exception as error:  # each file system has exceptions of its own
         raise PublishError(f"{failure} ({error}){remedy}") from None
+
+
+def _patient(system: Any) -> Any:
+    """Make an S3 client repeat a request that gets status 429, as gcsfs does. R2 allows one write a second to a key."""
+    if "s3" in system.protocol:
+        system.s3.meta.events.register_first("needs-retry.s3", _seconds_to_wait, unique_id=__name__)
+    return system
+
+
+def _seconds_to_wait(response: Any, attempts: int, **_: Any) -> int | None:
+    return 1 if response and response[0].status_code == 429 and attempts < ATTEMPTS_MAX else None
 
 
 def _created(system: Any, path: str) -> BinaryIO:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -25,6 +26,8 @@ class S3Server:
         self._refusal: tuple[str, int, str, list[str]] | None = None
         self._requests: list[str] = []
         self._pauses: dict[str, Callable[[], object]] = {}
+        self._written: dict[str, float] | None = None
+        self._throttled: list[str] = []
         self.exclusive_creation = "honoured"
         """Or "ignored", "refused", or "repeated" as by a client that has missed the first answer."""
         self._server = make_server("127.0.0.1", 0, self._serve, threaded=True)
@@ -49,6 +52,15 @@ class S3Server:
             yield self._refusal[3]
         finally:
             self._refusal = None
+
+    @contextmanager
+    def one_write_a_second(self) -> Iterator[list[str]]:
+        """Answer a further change of a key within a second with status 429, as R2 does. Yields the refused requests."""
+        self._written, self._throttled = {}, []
+        try:
+            yield self._throttled
+        finally:
+            self._written = None
 
     @contextmanager
     def pausing(self, pattern: str, meanwhile: Callable[[], object]) -> Iterator[None]:
@@ -85,6 +97,11 @@ class S3Server:
             _, status, code, refused = refusal
             refused.append(request)
             return _refuse(environ, respond, status, code)
+        if (written := self._written) is not None and environ["REQUEST_METHOD"] in ("PUT", "DELETE"):
+            if time.monotonic() < written.get(environ["PATH_INFO"], 0):
+                self._throttled.append(request)
+                return _refuse(environ, respond, 429, "TooManyRequests")
+            written[environ["PATH_INFO"]] = time.monotonic() + 1
         match "HTTP_IF_NONE_MATCH" in environ and self.exclusive_creation:
             case "ignored":
                 del environ["HTTP_IF_NONE_MATCH"]

@@ -43,6 +43,22 @@ def test_a_second_run_is_refused_and_changes_nothing(bucket: str, capsys: pytest
     assert contents(bucket) == {}
 
 
+@pytest.mark.long
+def test_the_lock_holds_with_one_write_a_second_to_a_key(s3_server: S3Server, bucket: str) -> None:
+    output = open_output(bucket)
+    with s3_server.one_write_a_second(), output.locked():
+        output.put("index.json", b"first")
+        output.put("index.json", b"second")
+        assert_locked(bucket)
+    assert contents(bucket) == {"index.json": b"second"}
+
+
+@pytest.mark.long
+def test_a_store_that_always_throttles_ends_the_run(s3_server: S3Server, bucket: str) -> None:
+    with s3_server.refusing("PUT", 429, "TooManyRequests"), pytest.raises(PublishError, match="TooManyRequests"):
+        start_a_run(bucket)
+
+
 def test_an_interrupted_run_unlocks_at_once(bucket: str) -> None:
     output = open_output(bucket)
     with pytest.raises(KeyboardInterrupt), output.locked():

@@ -79,6 +79,21 @@ def test_two_nights_continue_from_the_state_in_the_bucket(
 
 
 @pytest.mark.long
+def test_a_range_is_published_with_one_write_a_second_to_a_key(
+    s3_server: S3Server, bucket: str, tmp_path: Path
+) -> None:
+    s3().put(f"{V0_1.unpack('audit', tmp_path)}/uploaded/", f"{bucket}/logs/", recursive=True)
+    with s3_server.one_write_a_second() as refused:
+        assert audit(bucket, BOTH_DAYS) == 0
+    published = contents(f"{bucket}/audit")
+    assert refused and not [name for name in published if name.startswith(".")]
+    assert list(json.loads(published["index.json"])["days"]) == [str(FIRST_DAY), str(SECOND_DAY)]
+    for day in (FIRST_DAY, SECOND_DAY):
+        assert json.loads(published[f"{day}/report.json"])["verdict"] == "clean"
+        assert json.loads(published[f"sources/{day}/sources.json"])["end"]
+
+
+@pytest.mark.long
 def test_the_advised_command_repairs_an_uploaded_segment(
     bucket: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
