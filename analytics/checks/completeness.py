@@ -15,13 +15,9 @@ from typing import Any
 import pyarrow as pa
 
 from roamcast.analytics.derived.roster import Roster
-from roamcast.analytics.model.evidence import JOURNAL_STATUSES
+from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, UNSIGNED
 from roamcast.analytics.model.options import Head, LogContext
 from roamcast.analytics.model.tables import UNDECIDED
-
-CLOSED_STATUS = "closed"
-UNSIGNED_STATUS = "unsigned"
-"""The status of a complete segment whose station has no known keys."""
 
 
 def with_ends(before: LogContext, roster: Roster, since: int) -> LogContext:
@@ -44,12 +40,12 @@ def segments(found: pa.Table, before: LogContext, until: int = 0) -> list[dict[s
     `log_ends_early`.
     """
     rows = [row for row in found.to_pylist() if row["writer"] != "journal"]
-    findings = [_status(row) for row in rows if row["status"] not in (CLOSED_STATUS, UNSIGNED_STATUS)]
+    findings = [_status(row) for row in rows if row["status"] not in (OK, UNSIGNED)]
     findings += [
         _finding(
             "keys_missing", slot, f"the public keys of station {slot} ({id}) are missing, so its log is unverified"
         )
-        for slot, id in sorted({(row["slot"], row["id"]) for row in rows if row["status"] == UNSIGNED_STATUS})
+        for slot, id in sorted({(row["slot"], row["id"]) for row in rows if row["status"] == UNSIGNED})
     ]
     logs: dict[tuple[int, int], dict[int, list[dict[str, Any]]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
@@ -87,11 +83,16 @@ def _status(row: Mapping[str, Any]) -> dict[str, Any]:
         "open": f"has no end, because it was being written or was cut off; {_intact(row)}",
         "torn": f"ends in the middle of a block; {_intact(row)}",
         "damaged": f"was changed or damaged; {_intact(row)}",
+        "malformed": f"does not have the format of its release; {_intact(row)}",
         "forged": "is not signed by the station that it names",
-    }.get(row["status"], f"is {row['status']}")
+    }[row["status"]]
     who = f", segment {row['seq']} of station {row['slot']}," if row["slot"] else ""
-    witness = f"{row['path'] or 'a file'}{who} {what}"
+    witness = f"{_file(row)}{who} {what}"
     return _finding(f"segment_{row['status']}", row["slot"], witness, place=row["seq"], wall=row["wall_last"])
+
+
+def _file(row: Mapping[str, Any]) -> str:
+    return (row["path"] or "a file") + (f" ({row['reason']})" if row["reason"] else "")
 
 
 def _intact(row: Mapping[str, Any]) -> str:
@@ -115,7 +116,7 @@ def _chain(slot: int, by_seq: Mapping[int, list[dict[str, Any]]], before: Head |
             yield _finding("chain_broken", slot, text, place=seq, wall=same[0]["wall_first"])
         expected = seq + 1
         # The end of a damaged segment is unknown, and its own finding explains the break.
-        ends = {row["end"].hex() for row in same if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)}
+        ends = {row["end"].hex() for row in same if row["status"] in (OK, UNSIGNED)}
 
 
 def _vanished(logs: Mapping[tuple[int, int], Collection[int]], before: LogContext) -> Iterator[dict[str, Any]]:
@@ -152,7 +153,7 @@ def _heads(
             for (owner, _), by_seq in logs.items()
             if owner == slot
             for row in by_seq.get(seq, [])
-            if row["status"] in (CLOSED_STATUS, UNSIGNED_STATUS)
+            if row["status"] in (OK, UNSIGNED)
         }
         old = any(owner == slot and seq <= head[0] for (owner, _), head in before.heads.items())
         if end in ends or (seq, end) in known or (old and not ends):
@@ -193,6 +194,6 @@ def journals(found: pa.Table, broken: Iterable[int], names: Sequence[str]) -> li
         findings.append(_finding("journal_broken", 0, text, client=client, host=names[client]))
     for row in found.to_pylist():
         if row["writer"] == "journal" and row["status"] not in JOURNAL_STATUSES:
-            text = f"{row['path']}, a journal of {row['id']}, was changed or damaged; {_intact(row)}"
+            text = f"{_file(row)}, a journal of {row['id']}, was changed or damaged; {_intact(row)}"
             findings.append(_finding("journal_damaged", 0, text, place=row["seq"]))
     return findings

@@ -125,7 +125,7 @@ def without_invalid_rows(segment: Segment) -> Segment:
     if not what:
         return segment
     status = segment.status if segment.status in (OPEN, TORN) else DAMAGED
-    return replace(segment, events=kept, status=status, path=f"{segment.path} ({what})")
+    return replace(segment, events=kept, status=status, reason="; ".join(filter(None, (what, segment.reason))))
 
 
 def _row(columns: Columns, at: int) -> int:
@@ -136,7 +136,7 @@ def _valid_rows(event: str, columns: Columns) -> Flags:
     good: Flags = np.ones(rows(columns), bool)
     for name, values in columns.items():
         kind = EVENTS.get(event, {}).get(name)
-        if values is None or kind in (TEXT, WORD):
+        if kind in (TEXT, WORD):
             continue
         if kind == INTS:
             good &= _valid_lists(name, np.asarray(values), np.asarray(columns[name + "_len"]).astype(np.int64))
@@ -145,7 +145,7 @@ def _valid_rows(event: str, columns: Columns) -> Flags:
             least += name == "host" and event != ORDER  # control entries have no host
             if values.min() < least or values.max() > most:
                 good &= (values >= least) & (values <= most)
-        if event == ORDER and name in BY_KIND and columns.get("kind") is not None and len(values):
+        if event == ORDER and name in BY_KIND and len(values):
             most, kinds = BY_KIND[name]
             if values.max() > most:
                 good &= (values <= most) | ~np.isin(columns["kind"], list(kinds))
@@ -171,9 +171,7 @@ def select_rows(columns: Mapping[str, Any], keep: Flags) -> dict[str, Any]:
     """Return the rows of `columns` for which `keep` is true."""
     result: dict[str, Any] = {}
     for name, values in columns.items():
-        if values is None:
-            result[name] = None
-        elif isinstance(values, list):
+        if isinstance(values, list):
             result[name] = [value for value, kept in zip(values, keep.tolist(), strict=True) if kept]
         elif name + "_len" in columns:
             result[name] = np.asarray(values)[np.repeat(keep, np.asarray(columns[name + "_len"]).astype(np.int64))]

@@ -239,6 +239,8 @@ def _summary(segment: Segment) -> str:
         "end": segment.end,
         "closed": segment.closed,
         "count": segment.count,
+        "reason": segment.reason,
+        "skipped": segment.skipped,
         "used": {event: rows(columns) for event, columns in segment.events.items()},
         "restatement_bounds": sorted(_restatement_bounds(segment), key=lambda bound: bound["row"]),
         "wall_first": min((int(np.min(wall)) for wall in walls), default=0),

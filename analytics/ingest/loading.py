@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from typing import Any
@@ -32,6 +32,7 @@ from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import FOREIGN, OK, Segment, SegmentFile, rows, without_copies
 from roamcast.analytics.model.tables import INFO, UNDECIDED
 from roamcast.middleware.model.delivery_log import EVENTS
+from roamcast.transport.plurals import counted
 
 _EPOCH = date(1970, 1, 1)
 
@@ -49,7 +50,7 @@ class LoadedFiles:
     carried: int
     """The number of carried segments. Their `file` is -1, -2 and so on."""
     findings: list[dict[str, Any]]
-    """The findings about the files that are not used."""
+    """The findings about the files, events and columns that are not used."""
 
     @property
     def first_later_day(self) -> str:
@@ -102,7 +103,7 @@ def load(
     excluded = {file.file for file in of_other_groups}
     segments = without_copies(file for file in read if file.file not in excluded)
     _declare_views(workspace, read, segments, carried)
-    findings = [*map(_ignored, ignored), *map(_of_other_group, of_other_groups)]
+    findings = [*map(_ignored, ignored), *map(_of_other_group, of_other_groups), *_skipped(segments)]
     return LoadedFiles(group, segments, [file for file in later if file.file not in excluded], len(carried), findings)
 
 
@@ -178,6 +179,13 @@ def _ignored(file: SegmentFile) -> dict[str, Any]:
     return {"kind": "file_ignored", "severity": INFO, "witness": f"{file.path} is not a log segment"}
 
 
+def _skipped(files: Sequence[SegmentFile]) -> Iterator[dict[str, Any]]:
+    first = {name: file.path for file in reversed(files) for name in file.skipped}
+    for name, count in sorted(Counter(name for file in files for name in file.skipped).items()):
+        text = f"the {'column' if '.' in name else 'event'} {name!a} in {counted(count, 'segment')}"
+        yield {"kind": "unknown_skipped", "severity": INFO, "witness": f"{text}, first in {first[name]}"}
+
+
 def _of_other_group(file: SegmentFile) -> dict[str, Any]:
     text = f"{file.path} is of group {file.header['group']!a}, and no station of that has signed it"
     return {"kind": "segment_of_other_group", "severity": UNDECIDED, "witness": text}
@@ -198,5 +206,6 @@ def _row(file: SegmentFile) -> dict[str, Any]:
         "wall_first": file.wall_first,
         "wall_last": file.wall_last,
         "path": file.path,
+        "reason": file.reason,
         "peers": json.dumps(peers, sort_keys=True),
     }

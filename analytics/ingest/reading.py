@@ -6,13 +6,16 @@ See docs/internals/delivery-log.md. The file format is implemented in transport/
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import asdict
 from typing import Any
 
 import numpy as np
 
-from roamcast.analytics.model.evidence import DAMAGED, Segment, rows
+from roamcast.analytics.model.evidence import DAMAGED, MALFORMED, Segment, rows
+from roamcast.middleware.model.delivery_log import EVENTS
 from roamcast.transport.errors import DecodeError
-from roamcast.transport.segment import CLOSED, UNSIGNED, SegmentHeader, read_header, read_segment
+from roamcast.transport.segment import CLOSED, UNSIGNED, read_header, read_segment
+from roamcast.transport.segment.format import MAGIC
 
 BYTES_MAX = 1 << 30
 """The size of the largest file that can be a segment."""
@@ -26,6 +29,9 @@ Keys = Callable[[Mapping[str, Any]], Verify | None]
 HEADER_BYTES = 2 << 20
 """An upper bound on the size of a header."""
 
+SKIPPED_MAX = 100
+"""The number of unknown events and columns that are listed for one segment."""
+
 
 def no_keys(_key: bytes, _message: bytes, _signature: bytes) -> bool:
     """Reject every signature. `Keys` returns this for a station without known keys, whose segments are UNSIGNED."""
@@ -35,7 +41,7 @@ def no_keys(_key: bytes, _message: bytes, _signature: bytes) -> bool:
 def header_in(data: bytes) -> Mapping[str, Any] | None:
     """Return the header from the first `HEADER_BYTES` of a file, or None if it has no readable header."""
     try:
-        return _mapping(read_header(data[:HEADER_BYTES]))
+        return asdict(read_header(data[:HEADER_BYTES]))
     except DecodeError:
         return None
 
@@ -46,45 +52,24 @@ def decode(data: bytes, path: str, keys: Keys | None = None) -> Segment:
     With `keys`, a station's events are kept only if its signature is valid. Otherwise anyone could forge a violation.
     """
     try:
-        header = _mapping(read_header(data))
+        header = asdict(read_header(data))
         verify = keys(header) if keys else None
         found = read_segment(data, None if verify is no_keys else verify)
     except DecodeError as error:
-        return Segment({}, {}, DAMAGED, f"{path} ({error.reason})")
+        start = len(MAGIC) if data.startswith(MAGIC) else 0
+        return Segment({}, {}, DAMAGED, path, reason=f"block at byte {start}: {error.reason}")
     status = found.status
     if header["writer"] == "station" and status in (CLOSED, UNSIGNED):
         status = CLOSED if keys is None else UNSIGNED if verify is no_keys else status
     is_trusted = keys is None or header["writer"] != "station" or status == CLOSED
-    events = {name: _arrays(found.columns(name)) for name in sorted(found.names)} if is_trusted else {}
-    return Segment(
-        header,
-        {name: columns for name, columns in events.items() if columns},
-        status,
-        path,
-        found.end,
-        found.trailer.closed if found.trailer else 0,
-        sum(map(rows, events.values())) if is_trusted else found.events,
-    )
+    if departure := is_trusted and found.departure():
+        status, is_trusted = MALFORMED, False
+    events = {name: _arrays(found.columns(name)) for name in sorted(found.names & EVENTS.keys()) if is_trusted}
+    closed = found.trailer.closed if found.trailer else 0
+    count = sum(map(rows, events.values())) if is_trusted else found.events
+    skipped = sorted(found.skipped)[:SKIPPED_MAX] if is_trusted or departure else ()
+    return Segment(header, events, status, path, found.end, closed, count, departure or found.reason, skipped)
 
 
 def _arrays(columns: Mapping[str, Any]) -> dict[str, Any]:
-    return {
-        name: values if values is None or isinstance(values, list) else np.asarray(values)
-        for name, values in columns.items()
-    }
-
-
-def _mapping(header: SegmentHeader) -> dict[str, Any]:
-    return {
-        "writer": header.writer,
-        "group": header.group,
-        "id": header.id,
-        "seq": header.seq,
-        "prev": header.prev,
-        "opened": header.opened,
-        "slot": header.slot,
-        "generation": header.generation,
-        "incarnation": header.incarnation,
-        "note": header.note,
-        "peers": dict(header.peers),
-    }
+    return {name: values if isinstance(values, list) else np.asarray(values) for name, values in columns.items()}

@@ -12,6 +12,9 @@ from typing import Any
 OK, OPEN, TORN, DAMAGED, FORGED, UNSIGNED = "closed", "open", "torn", "damaged", "forged", "unsigned"
 """The statuses of a file. The blocks of a damaged file count up to the damage, and nothing of a forged file counts."""
 
+MALFORMED = "malformed"
+"""The status of a file whose events are not those that its release writes. None of them counts."""
+
 FOREIGN = "foreign"
 """The status of a file with neither the name nor the first bytes of a segment."""
 
@@ -37,6 +40,10 @@ class Segment:
     """The time at which it was closed, in microseconds since 1970, or 0 if it was not."""
     count: int = field(default=0)
     """The number of its events, without those of kinds that only a later release knows."""
+    reason: str = ""
+    """What is wrong with it, and where."""
+    skipped: Sequence[str] = ()
+    """Its unknown events, and its unknown columns as EVENT.COLUMN."""
 
     @property
     def station(self) -> int:
@@ -86,7 +93,7 @@ def without_copies(segments: Iterable[SegmentFile]) -> list[SegmentFile]:
     If two files are copies of one segment, the more complete one stays, because a copy may have been truncated.
     """
     best: dict[tuple[Any, ...], SegmentFile] = {}
-    by_integrity = [OK, UNSIGNED, OPEN, TORN, DAMAGED, FORGED]
+    by_integrity = [OK, UNSIGNED, OPEN, TORN, DAMAGED, MALFORMED, FORGED]
     for segment in segments:
         header = segment.header
         key: tuple[Any, ...] = (

@@ -212,6 +212,7 @@ SEGMENTS = _schema(
     ("wall_last", _i64),
     ("note", _text),
     ("path", _text),
+    ("reason", _text),
     ("peers", _text),
 )
 """One row per file. `peers`: the header's {slot: [seq, end in hex]}, as JSON. `slot` is 0 for a journal."""

@@ -298,6 +298,17 @@ KINDS: dict[str, Kind] = {
     ),
     "segment_torn": Kind("A segment is torn", "A file ends in the middle of a block.", REPAIR),
     "segment_damaged": Kind("A file is damaged", "A segment file was changed, or cannot be read.", REPAIR),
+    "segment_malformed": Kind(
+        "Not the format of its release",
+        "A segment lacks a column or has an event that does not exist, so it was not used.",
+        "If that station runs a later release, upgrade the audit and audit the day again. Otherwise keep the file, and "
+        "report the fault to Roamcast's developers.",
+    ),
+    "unknown_skipped": Kind(
+        "Skipped events and columns",
+        "The logs have events or columns that this release does not know, so the verdict does not cover them.",
+        "If the stations or agents run a later release, upgrade the audit and audit the day again.",
+    ),
     "segment_forged": Kind(
         "Signature not verified", "A segment is not signed by the station that it names, so it was not used.", _FOREIGN
     ),
@@ -363,6 +374,7 @@ CAUSES = (
     "keys_differ",
     "key_unvouched",
     "segment_damaged",
+    "segment_malformed",
     "segment_torn",
     "segment_open",
     "segment_forged",

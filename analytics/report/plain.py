@@ -74,8 +74,8 @@ def _section(title: str, lines: Sequence[str]) -> list[str]:
 
 def _findings(summary: Mapping[str, Any], group: Mapping[str, Any]) -> list[str]:
     """Return the lines of a group of findings. Missing evidence has a list of its own, and stands for the undecided."""
-    if group["kind"] == "file_ignored":
-        return _section("ignored", _first([each["witness"] for each in group["examples"]], EXAMPLES, group["rows"]))
+    if listed := {"file_ignored": ("ignored", EXAMPLES), "unknown_skipped": ("skipped", LINES)}.get(group["kind"]):
+        return _section(listed[0], _first([each["witness"] for each in group["examples"]], listed[1], group["rows"]))
     needs_action = group["severity"] == VIOLATION or (group["severity"] != INFO and not summary["missing"]["count"])
     if not needs_action and group["kind"] not in ("discarded", "discontinuity"):
         return []

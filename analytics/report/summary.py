@@ -136,6 +136,10 @@ def summary(
         "run": {**asdict(about), "reopened": list(about.reopened)},
     }
     content["sentence"] = _sentence(content, rows, names, _discarded(discards))
+    if skipped := _by_kind(rows, INFO).get("unknown_skipped"):
+        content["sentence"] += (
+            f" The audit skipped {counted(skipped, 'unknown event or column', 'unknown events or columns')}."
+        )
     content = with_reopened(content, reopened)
     if secrets_of(about.logs):
         content = _without_url_secrets(content)

@@ -13,6 +13,7 @@ import duckdb
 import pytest
 from pyarrow import parquet
 
+from roamcast.transport.segment import read_segment
 from tests.compat import eventful_nights
 from tests.compat.conftest import latest_in_ci, only
 from tests.compat.deployment import Deployment
@@ -137,3 +138,10 @@ def test_the_warehouse_keeps_its_rows_when_a_night_is_added_or_repeated(release:
 def test_discards_are_counted_once_and_explain_a_later_gap(release: Release, output: str, tmp_path: Path) -> None:
     with Deployment(release.unpack("eventful-nights", tmp_path), clock=eventful_nights.AUDITED_AT) as auditor:
         eventful_nights.check(auditor, output)
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=str)
+def test_the_segments_of_each_release_have_its_columns_and_no_others(release: Release, tmp_path: Path) -> None:
+    paths = [path for name in ("audit", "group") for path in release.unpack(name, tmp_path / name).rglob("*.rclog")]
+    segments = [read_segment(path.read_bytes()) for path in paths]
+    assert {(segment.departure(), *segment.skipped) for segment in segments} == {("",)}

@@ -174,6 +174,7 @@ HEADER_FIELDS: Final[dict[str, Read]] = {
     "incarnation": _uint64,
     "key": _or_empty(KEY_ID_BYTES),
     "software": lambda reader: reader.text(0, TEXT_BYTES_MAX),
+    "revision": _natural,
     "note": lambda reader: reader.text(0, TEXT_BYTES_MAX),
     "peers": _peers,
 }
@@ -203,7 +204,7 @@ def decode_header(payload: bytes) -> SegmentHeader:
         needed = HEADER_NEEDED | (STATION_NEEDED if values.get("writer") == STATION else {"incarnation"})
         if schema == 0 or (missing := sorted(needed - {"schema", *values})):
             raise reader.error(f"header without {'schema' if schema == 0 else ', '.join(missing)}")
-        return SegmentHeader(**values)
+        return SegmentHeader(**{"revision": 0} | values)
 
     return read_whole(payload, MAP_BYTES_MAX, read)
 
@@ -234,7 +235,8 @@ def decode_trailer(payload: bytes) -> SegmentTrailer:
 # ---- data ----
 
 Block = dict[str, Columns]
-"""Event name -> its columns in one data block. An unknown event has only `seq` and `wall`."""
+"""Event name -> its columns in one data block. An unknown column is None, as are all but `seq` and `wall` of an
+unknown event."""
 
 
 def inflate(payload: bytes, maximum: int) -> bytes:
@@ -294,6 +296,7 @@ def _read_event(reader: Reader, types: dict[str, str]) -> Columns:
                 raise reader.error(f"column {key} ends inside a number")
         else:
             _skip(reader)
+            columns[key] = None
     rows = len(columns.get(SEQ, b"")) // 8
     if WALL not in columns or rows == 0:
         raise reader.error("an event without rows, seq or wall")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
+from importlib.metadata import version
 from typing import Final
 
-from roamcast.middleware.model.delivery_log import EVENTS
+from roamcast.middleware.model.delivery_log import ACK, ACK_COUNT, EVENTS
 from roamcast.transport.segment.columns import (
     Block,
     Columns,
@@ -14,6 +16,7 @@ from roamcast.transport.segment.columns import (
 from roamcast.transport.segment.format import (
     SegmentHeader,
     SegmentTrailer,
+    columns_of,
 )
 
 CLOSED: Final = "closed"
@@ -30,6 +33,10 @@ UNSIGNED: Final = "unsigned"
 """The segment has a trailer and a valid chain, and names no signing key."""
 
 
+def _release(software: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]+", software)[:3]))
+
+
 @dataclass(slots=True)
 class Segment:
     """The valid part of a segment file, and the file's status."""
@@ -38,7 +45,7 @@ class Segment:
     status: str = OPEN
     """CLOSED, OPEN, TORN, DAMAGED, FORGED or UNSIGNED."""
     reason: str = ""
-    """The problem, if the status is TORN, DAMAGED or FORGED."""
+    """The problem, if the status is TORN, DAMAGED or FORGED. For the first two, it begins with the block's offset."""
     whole_bytes: int = 0
     """Size of the magic bytes and the valid blocks. For an intact file this is its size."""
     blocks: int = 0
@@ -55,6 +62,34 @@ class Segment:
     def names(self) -> set[str]:
         """The names of the events that occur, including those that this release does not know."""
         return {event for block in self._data for event in block}
+
+    @property
+    def skipped(self) -> set[str]:
+        """The events that this release does not know, and the unknown columns of the others as EVENT.COLUMN."""
+        return (self.names - EVENTS.keys()) | {
+            f"{event}.{name}"
+            for block in self._data
+            for event in block.keys() & EVENTS.keys()
+            for name, values in block[event].items()
+            if values is None
+        }
+
+    def departure(self) -> str:
+        """Return how the events differ from those that the header's release writes, or an empty string.
+
+        Only a later release can have an unknown event. In any other, it may be a known one under a wrong name. Every
+        column is as old as its event, except for the count of an `ack`.
+        """
+        unknown = self.names - EVENTS.keys()
+        if unknown and _release(self.header.software) <= _release(version("roamcast")):
+            return f"its release has no event {min(unknown)!a}"
+        shapes = {(event, tuple(block[event])) for block in self._data for event in block.keys() - unknown}
+        has_counts = self.header.revision or self.header.software == "roamcast 0.6.0"
+        for event, names in sorted(shapes):
+            lacking = columns_of(event).keys() - names
+            if lacking and (has_counts or (event, lacking) != (ACK, set(ACK_COUNT))):
+                return f"the event {event} lacks {', '.join(sorted(lacking))}"
+        return ""
 
     def columns(self, event: str) -> Columns:
         """Return an event's columns by name, each an array of 64-bit numbers or a list of text.

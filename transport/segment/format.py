@@ -92,6 +92,9 @@ class SegmentHeader:
     key: bytes = b""
     """The `key_id` of the signing key; empty if the segment is not signed."""
     software: str = ""
+    """The installed release, which can be later than the code of a process that is still running."""
+    revision: int = 1
+    """From 1 on, each `ack` has a count. It is 0 in the segments of releases up to 0.6.0."""
     note: str = ""
     """Problems found when the segment was started, truncated to 512 bytes."""
     peers: Mapping[int, tuple[int, bytes]] = field(default_factory=dict)
@@ -162,6 +165,8 @@ def encode_header(header: SegmentHeader) -> bytes:
         "software": header.software,
         "note": header.note.encode()[:TEXT_BYTES_MAX].decode(errors="ignore"),
     }
+    if header.revision:
+        plain["revision"] = header.revision
     if header.writer == STATION:
         peers = {slot: list(header.peers[slot]) for slot in sorted(header.peers)}
         plain |= {"slot": header.slot, "generation": header.generation, "peers": peers}

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from roamcast.transport.errors import DecodeError
 from roamcast.transport.limits import SIGNATURE_BYTES
@@ -37,8 +36,6 @@ from roamcast.transport.segment.format import (
 
 Verify = Callable[[bytes, bytes, bytes], bool]
 """(key id from the header, message, signature of 64 bytes) -> whether that key has signed the message."""
-
-_ENDS_INSIDE: Final = "the file ends inside a block"
 
 
 def read_header(data: bytes) -> SegmentHeader:
@@ -72,7 +69,7 @@ def read_segment(data: bytes, verify: Verify | None = None, *, keeps_events: boo
     segment = Segment(read_header(data))
     for start, end, type in scan(data):
         if segment.trailer is not None:
-            return _damaged(segment, "bytes after the trailer")
+            break
         payload = data[start + HEAD.size : end]
         try:
             if start == len(MAGIC):
@@ -85,16 +82,15 @@ def read_segment(data: bytes, verify: Verify | None = None, *, keeps_events: boo
             else:
                 raise DecodeError(start, f"block of unknown type {type}")
         except DecodeError as error:
-            return _damaged(segment, f"block at byte {start}: {error.reason}")
+            return _invalid(segment, DAMAGED, error.reason)
         segment.whole_bytes = end
     if segment.whole_bytes < len(data):
         if segment.trailer is not None:
-            return _damaged(segment, "bytes after the trailer")
-        if not _is_torn(data, segment.whole_bytes):
-            return _damaged(segment, f"block at byte {segment.whole_bytes}: bad checksum")
-        segment.status = TORN
-        segment.reason = _ENDS_INSIDE
-    elif segment.trailer is not None:
+            return _invalid(segment, DAMAGED, "bytes after the trailer")
+        if _is_torn(data, segment.whole_bytes):
+            return _invalid(segment, TORN, "the last block is incomplete or has a bad checksum")
+        return _invalid(segment, DAMAGED, "bad checksum")
+    if segment.trailer is not None:
         segment.status = _signature_status(segment, segment.trailer, verify)
         segment.reason = "the signature is invalid" if segment.status == FORGED else ""
     return segment
@@ -108,9 +104,9 @@ def _is_torn(data: bytes, at: int) -> bool:
     return at + COVERED + length >= len(data) or data.count(0, at) == len(data) - at
 
 
-def _damaged(segment: Segment, reason: str) -> Segment:
-    segment.status = DAMAGED
-    segment.reason = reason
+def _invalid(segment: Segment, status: str, reason: str) -> Segment:
+    segment.status = status
+    segment.reason = f"block at byte {segment.whole_bytes}: {reason}"
     return segment
 
 
