@@ -37,7 +37,7 @@ def write_part(folder: Path, part: int, batches: Iterable[pa.RecordBatch], *, as
             table = pa.Table.from_batches(waiting.pop(partition))
             if partition not in writers:
                 partition.mkdir(parents=True, exist_ok=True)
-                options = _delta_options(table.schema) if as_deltas else {}
+                options = _delta_options(table.schema) if as_deltas else {"compression": "lz4"}
                 writer = pq.ParquetWriter(partition / hidden, table.schema, use_dictionary=False, **options)
                 writers[partition] = files.enter_context(writer)
             writers[partition].write_table(table)

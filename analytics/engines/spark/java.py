@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -37,13 +36,8 @@ VERSIONS = {
 
 _ASCII = "ANSI_X3.4-1968"
 _VECTOR = "--add-modules=jdk.incubator.vector"
-
-_LAUNCHER = """#!/bin/sh
-# Drops the one option that a trimmed runtime cannot satisfy.
-n=$#
-while [ $n -gt 0 ]; do a=$1; shift; n=$((n-1)); [ "$a" = {vector} ] || set -- "$@" "$a"; done
-exec {java} "$@"
-"""
+_LAUNCHER_HOME = Path(__file__).with_name("launcher")
+"""The script is installed with the package, because a temporary folder may forbid running programs."""
 
 
 @dataclass(frozen=True)
@@ -57,19 +51,12 @@ class Java:
     locale: Mapping[str, str]
     """The environment variables that it needs to read file names as Python does."""
 
-    def variables(self, folder: Path) -> dict[str, str]:
-        """Return the environment variables with which Spark uses this runtime.
-
-        `folder` is a directory for the launcher script, if one is needed. It must remain until Spark has started.
-        """
+    def variables(self) -> dict[str, str]:
+        """Return the environment variables with which Spark uses this runtime."""
         program = os.path.join(self.home, "bin", "java")
         if _output_of([program, _VECTOR, "-version"], self.locale):
             return {"JAVA_HOME": self.home, **self.locale}
-        launcher = folder / "bin" / "java"
-        launcher.parent.mkdir(exist_ok=True)
-        launcher.write_bytes(os.fsencode(_LAUNCHER.format(vector=_VECTOR, java=shlex.quote(program))))
-        launcher.chmod(0o700)
-        return {"JAVA_HOME": str(folder), **self.locale}
+        return {"JAVA_HOME": str(_LAUNCHER_HOME), "ROAMCAST_JAVA": program, **self.locale}
 
 
 def find_java(environment: Mapping[str, str]) -> Java:
@@ -95,21 +82,20 @@ def find_java(environment: Mapping[str, str]) -> Java:
     raise EngineError(f"{' and '.join(refused) or 'no Java is installed'}; {_advice()}")
 
 
-def java_home(environment: Mapping[str, str], folder: Path) -> str:
-    """Return the JAVA_HOME for Spark's own scripts. See `find_java` and `Java.variables`."""
-    return find_java(environment).variables(folder)["JAVA_HOME"]
-
-
-def warning_if_too_new() -> str | None:
-    """Return the remedy if the running Spark's Java is too new for it, whoever has started that Spark."""
+def running_version() -> float | None:
+    """Return the version of the running Spark's Java, whoever has started that Spark, or None if it does not answer."""
     with suppress(Exception):  # there is no JVM, it has died, or the platform hides it
         from pyspark import SparkContext
 
         if (jvm := SparkContext._jvm) is not None:
-            version = float(jvm.java.lang.System.getProperty("java.specification.version"))
-            if version > _suitable().highest:
-                return f"Java {version:g} is too new: {_advice()}"
+            return float(jvm.java.lang.System.getProperty("java.specification.version"))
     return None
+
+
+def warning_if_too_new() -> str | None:
+    """Return the remedy if the running Spark's Java is too new for it."""
+    version = running_version()
+    return f"Java {version:g} is too new: {_advice()}" if version and version > _suitable().highest else None
 
 
 def _advice() -> str:

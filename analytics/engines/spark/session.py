@@ -8,10 +8,10 @@ to a file.
 from __future__ import annotations
 
 import os
+import pwd
 import re
 import signal
 import sys
-import tempfile
 import threading
 import warnings
 from collections.abc import Iterator, Mapping
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from roamcast.analytics.engines.interface import EngineError
 from roamcast.analytics.engines.spark import tuning
-from roamcast.analytics.engines.spark.java import find_java, warning_if_too_new
+from roamcast.analytics.engines.spark.java import find_java, running_version, warning_if_too_new
 from roamcast.analytics.engines.staging import Staging
 from roamcast.transport.container_limits import memory_limit
 from roamcast.transport.extras import how_to_install
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 CONNECT = "sc://"
 LOCAL = "local[*,4]"
 """All cores that Java sees. A task may fail three times, as on a cluster, so the run survives the death of a worker."""
+
+_MORE_MEMORY = "give Spark a larger heap, with SPARK_DRIVER_MEMORY on one machine or --executor-memory"
 
 
 @contextmanager
@@ -84,13 +86,14 @@ def _start_classic(
     java = None if "PYSPARK_GATEWAY_PORT" in os.environ else find_java(os.environ)  # spark-submit has started a JVM
     cores = java.cores if java and java.cores else _own_cores()
     settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events, cores)
+    if user := _name_for_nameless_user():  # Java then knows no home folder either
+        settings["spark.jars.ivy"], variables["SPARK_USER"] = scratch, user
     settings |= conf
     spark_conf = SparkConf(loadDefaults=False).setAll(list(settings.items()))
-    with tempfile.TemporaryDirectory(prefix="roamcast-java-") as folder, log.open("ab") as output:
-        variables |= java.variables(Path(folder)) if java else {}
-        where = f" on master {settings['spark.master']}" if "spark.master" in settings else ""
-        with deferred_signals(), environment(variables), engine_errors(f"Spark does not start{where}", log):
-            session = SparkSession(_context(spark_conf, output.fileno()))
+    variables |= java.variables() if java else {}
+    failure = "Spark does not start" + (f" on master {settings['spark.master']}" if "spark.master" in settings else "")
+    with log.open("ab") as output, deferred_signals(), environment(variables), engine_errors(failure, log):
+        session = SparkSession(_context(spark_conf, output.fileno()))
     session.sparkContext.setLogLevel("ERROR")
     return session
 
@@ -115,6 +118,14 @@ def _settings(
     }
     python = {"PYSPARK_PYTHON": sys.executable, "PYSPARK_DRIVER_PYTHON": sys.executable}
     return settings, {**python, "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_HOSTNAME": "localhost"}
+
+
+def _name_for_nameless_user() -> str | None:
+    """Return a name for Hadoop if the user id has none, as in many containers. Hadoop's own login then fails."""
+    with suppress(KeyError):
+        pwd.getpwuid(os.getuid())
+        return None
+    return os.environ.get("HADOOP_USER_NAME") or str(os.getuid())
 
 
 def _own_cores() -> int:
@@ -171,6 +182,9 @@ def _context(conf: SparkConf, output: int) -> SparkContext:
     gateway = SparkContext._gateway  # a JVM stays when its context is stopped
     if gateway is None:
         gateway = launch_gateway(conf, {"stdout": output, "stderr": output})  # type: ignore[no-untyped-call]
+        if user := _name_for_nameless_user():
+            users = gateway.jvm.org.apache.hadoop.security.UserGroupInformation
+            users.setLoginUser(users.createRemoteUser(user))
     return SparkContext(conf=conf, gateway=gateway)
 
 
@@ -202,8 +216,8 @@ def engine_errors(what: str, log: Path | None = None) -> Iterator[None]:
 
 def reason(error: Exception, log: Path | None = None) -> str:
     """Return the most informative line of a failure, and its remedy if that is known."""
-    if isinstance(error, ConnectionError) or type(error).__name__ == "Py4JNetworkError":
-        return "Spark's Java process has ended (out of memory, or killed?)"
+    if isinstance(error, ConnectionError) or _has_java_ended(type(error).__name__):
+        return f"Spark's Java process has ended, because it ran out of memory or was killed; {_MORE_MEMORY}"
     text = str(error)
     with suppress(Exception):  # it is no Java exception, or the JVM has died
         text = error.java_exception.getMessage() or text  # type: ignore[attr-defined]
@@ -215,9 +229,14 @@ def reason(error: Exception, log: Path | None = None) -> str:
     if re.search(r"(?i)(pandas|pyarrow|numpy) >= \S+ must be installed", line):
         return f"{line} This release of Spark needs it; upgrade it with pip, on the workers too"
     if "OutOfMemoryError" in line:
-        return f"{line}; give Spark a larger heap, with SPARK_DRIVER_MEMORY on one machine or --executor-memory"
+        return f"{line}; {_MORE_MEMORY}"
     warning = warning_if_too_new()
     return f"{line}; {warning}" if warning else line
+
+
+def _has_java_ended(error_name: str) -> bool:
+    """Return whether an error means that the JVM is gone. py4j's plainest error can also have other causes."""
+    return error_name == "Py4JNetworkError" or (error_name == "Py4JError" and running_version() is None)
 
 
 def _main_line(text: str) -> str:

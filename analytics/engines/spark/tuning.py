@@ -37,10 +37,11 @@ WITHOUT_UI = {
 
 JAVA_OPTIONS = (
     "-XX:+IgnoreUnrecognizedVMOptions -XX:ReservedCodeCacheSize=256m -XX:NewSize=300m -XX:MetaspaceSize=400m "
-    "-XX:+UseTransparentHugePages -XX:-DontCompileHugeMethods"
+    "-XX:+UseTransparentHugePages -XX:-DontCompileHugeMethods -XX:+ExitOnOutOfMemoryError"
 )
 """With the default sizes, Java discards compiled code, and often collects the whole heap while it loads classes. It
-also interprets large methods, such as those that Spark generates for a column per station."""
+also interprets large methods, such as those that Spark generates for a column per station. If one of Spark's own
+threads runs out of memory and Java continues, the jobs can wait for that thread for ever."""
 
 QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
 """For a short run, much of which goes into loading and compiling Spark's own classes."""

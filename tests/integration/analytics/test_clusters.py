@@ -21,7 +21,7 @@ import pyspark
 import pytest
 
 from roamcast.analytics import cli
-from roamcast.analytics.engines.spark.java import java_home
+from roamcast.analytics.engines.spark.java import find_java
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.integration.analytics.s3_server import S3Server
 from tests.support import spark_event_log, synthetic_logs
@@ -58,7 +58,8 @@ def serve(bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
     monkeypatch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
     monkeypatch.setenv("SPARK_DAEMON_JAVA_OPTS", f"{FAST_JAVA} -Dspark.master.rest.enabled=false")
     monkeypatch.setenv("PYSPARK_PYTHON", sys.executable)
-    monkeypatch.setenv("JAVA_HOME", java_home(os.environ, tmp_path))
+    for name, value in find_java(os.environ).variables().items():
+        monkeypatch.setenv(name, value)
 
     with ExitStack() as servers:
 

@@ -110,7 +110,7 @@ def test_libraries_that_do_not_fit_together_are_not_called_missing(tmp_path: Pat
 @pytest.mark.long
 @pytest.mark.spark
 def test_the_guides_commands_replace_no_library_and_audit_a_day(tmp_path: Path) -> None:
-    java, home = find_java(os.environ).variables(tmp_path), tmp_path / "My Projects" / "röamcast é"
+    java, home = find_java(os.environ).variables(), tmp_path / "My Projects" / "röamcast é"
     for name in SOURCE:
         shutil.copytree(ROOT / name, home / "source" / name, ignore=shutil.ignore_patterns("typescript", "kotlin"))
     for name in ("setup.cfg", "pyproject.toml", "README.md", "LICENSE"):

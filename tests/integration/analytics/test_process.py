@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from roamcast.analytics import cli
-from roamcast.analytics.engines.spark.java import java_home
+from roamcast.analytics.engines.spark.java import find_java
 from tests.integration.analytics.jvm import FAST_JAVA
 
 DAY = "2026-01-01"
@@ -58,7 +58,7 @@ def test_spark_submit_runs_the_same_main(tmp_path: Path) -> None:
     command = [submit, "--master", "local[1]", "--driver-java-options", FAST_JAVA, cli.__file__]
     command += ["--logs", tmp_path / "logs", "--out", tmp_path / "out"]
     environment = {**os.environ, "PATH": f"{submit.parent}:{os.environ['PATH']}"}
-    environment["JAVA_HOME"] = java_home(os.environ, tmp_path)
+    environment |= find_java(os.environ).variables()
     done = subprocess.run(
         [*map(str, command), "--date", DAY], capture_output=True, text=True, timeout=480, env=environment
     )
