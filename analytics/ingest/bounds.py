@@ -119,7 +119,7 @@ def without_invalid_rows(segment: Segment) -> Segment:
     for event, columns in segment.events.items():
         good = _valid_rows(event, columns)
         if not good.all():
-            what = what or f"row {_row(columns, int(np.flatnonzero(~good)[0]))} has an impossible value: {event}"
+            what = what or f"row {columns['seq'][good.argmin()]} has an impossible value: {event}"
             columns = select_rows(columns, good)
         kept[event] = columns
     if not what:
@@ -128,14 +128,10 @@ def without_invalid_rows(segment: Segment) -> Segment:
     return replace(segment, events=kept, status=status, reason="; ".join(filter(None, (what, segment.reason))))
 
 
-def _row(columns: Columns, at: int) -> int:
-    return int(columns["seq"][at]) if "seq" in columns else at
-
-
 def _valid_rows(event: str, columns: Columns) -> Flags:
     good: Flags = np.ones(rows(columns), bool)
     for name, values in columns.items():
-        kind = EVENTS.get(event, {}).get(name)
+        kind = EVENTS[event].get(name)
         if kind in (TEXT, WORD):
             continue
         if kind == INTS:

@@ -186,7 +186,7 @@ def unreadable(path: str, error: OSError) -> EngineError:
 def event_batches(file: int, segment: Segment, seq: int) -> Iterator[pa.RecordBatch]:
     """Yield the events of a segment. `seq` is its number, or 0 for events that an earlier night has carried."""
     for event, columns in segment.events.items():
-        if event not in LAYOUTS or not (count := rows(columns)):
+        if not (count := rows(columns)):
             continue
         values: dict[str, Any] = {"file": file, "station": segment.station, "seg": seq, "event": EVENT_CODES[event]}
         values["off"] = np.arange(count) if columns.get("seq") is None else _numbers(columns, "seq")
@@ -199,20 +199,18 @@ def event_batches(file: int, segment: Segment, seq: int) -> Iterator[pa.RecordBa
 
 
 def _numbers(columns: Columns, name: str) -> Any:
-    """Return a column as signed integers with the same bits. A column that the segment lacks is 0."""
+    """Return a column as signed integers with the same bits. The count that a carried `ack` lacks is 0."""
     return 0 if columns.get(name) is None else np.asarray(columns[name]).astype(np.int64, copy=False)
 
 
 def _lists(columns: Columns, name: str) -> pa.Array:
     offsets = np.zeros(rows(columns) + 1, np.int32)
-    if columns.get(name + "_len") is None:
-        return pa.ListArray.from_arrays(offsets, np.zeros(0, np.int64))
     offsets[1:] = np.cumsum(columns[name + "_len"])
     return pa.ListArray.from_arrays(offsets, _numbers(columns, name))
 
 
 def _texts(columns: Columns, name: str) -> pa.Array:
-    return pa.array([str(text) for text in columns.get(name) or [""] * rows(columns)], pa.string())
+    return pa.array(columns[name], pa.string())
 
 
 _CONVERTERS: dict[str, Callable[[Columns, str], Any]] = {INTS: _lists, TEXT: _texts}

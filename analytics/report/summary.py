@@ -100,7 +100,7 @@ def summary(
     hosts = figures.hosts(WORST, SLOWEST)
     hosts["worst"] = [row | {"why": names.in_text(row["why"])} for row in hosts["worst"]]
     latency, discards = figures.latency(), figures.discards()
-    content = {
+    content: dict[str, Any] = {
         "schema": SCHEMA,
         "day": about.day,
         "verdict": report.verdict,

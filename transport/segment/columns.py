@@ -204,7 +204,7 @@ def decode_header(payload: bytes) -> SegmentHeader:
         needed = HEADER_NEEDED | (STATION_NEEDED if values.get("writer") == STATION else {"incarnation"})
         if schema == 0 or (missing := sorted(needed - {"schema", *values})):
             raise reader.error(f"header without {'schema' if schema == 0 else ', '.join(missing)}")
-        return SegmentHeader(**{"revision": 0} | values)
+        return SegmentHeader(revision=values.pop("revision", 0), **values)
 
     return read_whole(payload, MAP_BYTES_MAX, read)
 

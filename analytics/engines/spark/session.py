@@ -84,7 +84,7 @@ def _start_classic(
     from pyspark.sql import SparkSession
 
     java = None if "PYSPARK_GATEWAY_PORT" in os.environ else find_java(os.environ)  # spark-submit has started a JVM
-    cores = java.cores if java and java.cores else _own_cores()
+    cores = java.cores if java and java.cores else os.process_cpu_count() or 1
     settings, variables = _settings(master or conf.get("spark.master"), conf, scratch, events, cores)
     if user := _name_for_nameless_user():  # Java then knows no home folder either
         settings["spark.jars.ivy"], variables["SPARK_USER"] = scratch, user
@@ -126,10 +126,6 @@ def _name_for_nameless_user() -> str | None:
         pwd.getpwuid(os.getuid())
         return None
     return os.environ.get("HADOOP_USER_NAME") or str(os.getuid())
-
-
-def _own_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _own_memory() -> int:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 ArrowTask = Callable[[Iterable[pa.RecordBatch]], Iterator[pa.RecordBatch]]
 
 SPARE = "spare_column"
-WRITING = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False, "compression": "lz4_raw"}
+WRITING: dict[str, Any] = {"parquet.block.size": 16 << 20, "parquet.enable.dictionary": False, "compression": "lz4_raw"}
 """Unlike LZ4, Snappy needs a native library, which Java cannot load from a temporary folder that is `noexec`."""
 READING = {"__globPaths__": False, "ignoreMissingFiles": False, "ignoreCorruptFiles": False}
 
