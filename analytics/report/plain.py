@@ -42,9 +42,9 @@ def text(summary: Mapping[str, Any], written: Sequence[str] = ()) -> str:
     missing = [each["witness"] for each in summary["missing"]["list"]]
     parts += _section("missing", _first(missing, LINES, summary["missing"]["count"]))
     parts += _section("not checked", unchecked(summary["coverage"], LINES))
-    parts += _stations(summary["stations"])
-    parts += _live(summary["live"])
-    parts += _hosts(summary["hosts"]["worst"])
+    parts += _table([_station(row) for row in summary["stations"]])
+    parts += _table([_live(row) for row in summary["live"]])
+    parts += _table([_host(row) for row in summary["hosts"]["worst"][:HOSTS]], left=2)
     if settled := retention.sentence(summary):
         parts += ["", settled]
     parts += _section("written", written)
@@ -87,93 +87,45 @@ def _findings(summary: Mapping[str, Any], group: Mapping[str, Any]) -> list[str]
     return _section(f"{kind_of(group['kind']).title} ({group['kind']}, {heading_count(group):,})", lines)
 
 
-def _stations(rows: Sequence[Mapping[str, Any]]) -> list[str]:
+def _station(row: Mapping[str, Any]) -> dict[str, str]:
+    return {
+        "\nstation": f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(),
+        "\ndeliveries": f"{row['deliveries']:,}",
+        "online\np50": duration(row["online_p50_us"]),
+        "online\np99": duration(row["online_p99_us"]),
+        "with offline\np99": duration(row["p99_us"]),
+        **{f"handoffs\n{way}": f"{row[f'handoffs_{way}']:,}" for way in ("in", "out")},
+        "longest\nhandoff gap": duration(row["gap_max_us"]),
+        **{f"segments\n{state}": f"{row[f'segments_{state}']:,}" for state in ("closed", "open", "bad")},
+    }
+
+
+def _live(row: Mapping[str, Any]) -> dict[str, str]:
+    return {
+        "live at station": f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(),
+        "accepted": f"{row['taken']:,}",
+        "delivered": f"{row['handed']:,}",
+        "deliveries": f"{row['deliveries']:,}",
+        "over": share(row["over_share"]),
+        "missed, by cause": ", ".join(f"{cause} {count:,}" for cause, count in row["missed"].items()),
+    }
+
+
+def _host(row: Mapping[str, Any]) -> dict[str, str]:
+    return {
+        "worst hosts": shown(row["host"], NAME_MAX),
+        "verdict": row["verdict"],
+        **{name: f"{row[name]:,}" for name in ("violations", "undecided", "deliveries")},
+        "online p99": duration(row["online_p99_us"]),
+        "with offline": duration(row["p99_us"]),
+        "longest gap": duration(row["gap_max_us"]),
+    }
+
+
+def _table(rows: Sequence[Mapping[str, str]], left: int = 1) -> list[str]:
+    """Return a table of cells by heading, if it has rows. The first `left` columns are left-aligned."""
     if not rows:
         return []
-    head = (
-        "\nstation",
-        "\ndeliveries",
-        "online\np50",
-        "online\np99",
-        "with offline\np99",
-        "handoffs\nin",
-        "handoffs\nout",
-        "longest\nhandoff gap",
-        "segments\nclosed",
-        "segments\nopen",
-        "segments\nbad",
-    )
-    cells = [
-        (
-            f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(),
-            f"{row['deliveries']:,}",
-            duration(row["online_p50_us"]),
-            duration(row["online_p99_us"]),
-            duration(row["p99_us"]),
-            f"{row['handoffs_in']:,}",
-            f"{row['handoffs_out']:,}",
-            duration(row["gap_max_us"]),
-            f"{row['segments_closed']:,}",
-            f"{row['segments_open']:,}",
-            f"{row['segments_bad']:,}",
-        )
-        for row in rows[:LINES]
-    ]
-    more = [f"and {counted(len(rows) - LINES, 'other')}"] if len(rows) > LINES else []
-    return ["", *_columns([head, *cells]), *more]
-
-
-def _live(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return the statistics of live messages, if there were any."""
-    if not rows:
-        return []
-    head = ("live at station", "accepted", "delivered", "deliveries", "over", "missed, by cause")
-    cells = [
-        (
-            f"{row['station']} {shown(row['id'], NAME_MAX)}".strip(),
-            f"{row['taken']:,}",
-            f"{row['handed']:,}",
-            f"{row['deliveries']:,}",
-            share(row["over_share"]),
-            ", ".join(f"{cause} {count:,}" for cause, count in row["missed"].items()),
-        )
-        for row in rows[:LINES]
-    ]
-    more = [f"and {counted(len(rows) - LINES, 'other')}"] if len(rows) > LINES else []
-    return ["", *_columns([head, *cells]), *more]
-
-
-def _hosts(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    if not rows:
-        return []
-    head = (
-        "worst hosts",
-        "verdict",
-        "violations",
-        "undecided",
-        "deliveries",
-        "online p99",
-        "with offline",
-        "longest gap",
-    )
-    cells = [
-        (
-            shown(row["host"], NAME_MAX),
-            row["verdict"],
-            f"{row['violations']:,}",
-            f"{row['undecided']:,}",
-            f"{row['deliveries']:,}",
-            duration(row["online_p99_us"]),
-            duration(row["p99_us"]),
-            duration(row["gap_max_us"]),
-        )
-        for row in rows[:HOSTS]
-    ]
-    return ["", *_columns([head, *cells], 2)]
-
-
-def _columns(rows: Sequence[Sequence[str]], left: int = 1) -> list[str]:
-    """Return a table whose first row is the header. The first `left` columns are left-aligned."""
-    header, *body = rows
-    alignment = ["left"] * left + ["right"] * (len(header) - left)
-    return tabulate(body, header, tablefmt="plain", colalign=alignment, disable_numparse=True).split("\n")
+    alignment = ["left"] * left + ["right"] * (len(rows[0]) - left)
+    table = tabulate(rows[:LINES], "keys", tablefmt="plain", colalign=alignment, disable_numparse=True)
+    return ["", *table.split("\n"), *([f"and {counted(len(rows) - LINES, 'other')}"] if len(rows) > LINES else [])]
