@@ -20,15 +20,16 @@ _LIVE = "Check the stations' clocks. " + _REPORT
 _HOST = "Check whether two devices use that host's identity, or whether its state was restored from a copy."
 _LOGS = "Run `mss-station logs verify DIR` at every station, and note what it finds. " + _REPORT
 UPLOAD = "Run `mss-station logs upload DIR {destination}` at {stations}, and audit the day again."
+_UPLOAD_ALL = UPLOAD.replace("{stations}", "every station")
 START = "If a station is down, start it first: it closes its last segment within 15 minutes, or when it is stopped. "
 FETCH = START + UPLOAD
 REPAIR = (
     "Run `mss-station logs upload --repair DIR {destination}` at {stations}, and audit the day again. If the station's "
     "own file is damaged too, the day stays undecided."
 )
-_PINNED = "With --keys, first export a new file with `mss-station logs keys DIR --out FILE`, and pass that. "
-_FOREIGN = _PINNED + REPAIR + " Move a file that no station wrote out of the logs."
-_KEYS = _PINNED + "Run `mss-station logs upload DIR {destination}` at every station, and audit the day again."
+_PINNED = "export a new file with `mss-station logs keys DIR --out FILE`, and pass it as --keys."
+_FOREIGN = f"{REPAIR} If you use --keys, {_PINNED} If no station wrote the file, move it out of the logs."
+_KEYS = f"{_UPLOAD_ALL} If you use --keys, or if a station is gone, {_PINNED}"
 _KEY_FILE = "Move that keys.json out of the logs. " + UPLOAD
 _VERSIONS = (
     "Move all copies of the segments that the finding names out of the logs, and keep them as evidence. "
@@ -274,7 +275,7 @@ KINDS: dict[str, Kind] = {
     "journal_ahead": Kind(
         "Journal is ahead of the logs",
         "A host's journal has deliveries that the stations' logs do not reach.",
-        START + "Then run `mss-station logs upload DIR {destination}` at every station, and audit the day again.",
+        START + _UPLOAD_ALL,
     ),
     "log_lost": Kind("A log was lost", "A station was lost, and the end of its log may be missing.", FETCH),
     "no_logs": Kind("No logs", "There is no log of any station.", _PATH),

@@ -137,6 +137,13 @@ def test_two_versions_of_a_segment_are_to_be_moved_because_no_repair_replaces_th
     assert made["missing"]["remedy"].startswith("Move all copies") and "--repair" not in made["missing"]["remedy"]
 
 
+def test_pinned_keys_stand_in_for_those_that_a_station_can_no_longer_upload(logs: Path, tmp_path: Path) -> None:
+    (folder(logs, 2) / "keys.json").unlink()
+    assert "or if a station is gone, export a new file" in reported(logs)["missing"]["remedy"]
+    exported = shutil.copy(folder(logs, 1) / "keys.json", tmp_path / "pinned.json")
+    assert run_whole(logs, keys=load(logs, exported)[0]).report.verdict == "clean"
+
+
 def test_a_day_before_the_logs_names_their_first_day(logs: Path) -> None:
     made = summary(run_night(logs, "2027-01-10", CarriedState(), keys=load(logs)[0]), about("2027-01-10"))
     assert made["verdict"] == "undecided" and f"the logs begin on {DAY}" in made["sentence"]
