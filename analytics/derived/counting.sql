@@ -43,11 +43,16 @@ WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 
 -- view counted_claims
 -- One row for each claim that was acknowledged during the day. `offline` is the part of its latency that passed before
--- the session began. It is all of it if the acknowledgement came with a later connection, which gives it the very time
--- of that session or handoff. A journal shows whether a message had expired. Without one, the time of the
--- acknowledgement decides.
+-- the session began. It is all of it if the acknowledgement came with a later connection: then it follows the session's
+-- last `ack` event, or that event has the very time of a handoff or a new session. A journal shows whether a message
+-- had expired. Without one, the time of the acknowledgement decides.
+WITH comebacks AS (
+    SELECT client, wall FROM {{ ref('logged_sessions') }} UNION SELECT client, wall FROM {{ ref('handoffs') }}),
+heard_sessions AS (
+    SELECT s.client, s.epoch, s.station, s.wall, s.last_wall - if(r.wall IS NULL, 0, 1) AS heard_until
+    FROM {{ ref('logged_sessions') }} s LEFT JOIN comebacks r ON r.client = s.client AND r.wall = s.last_wall)
 SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, c.position, c.stretch_end,
-    greatest(coalesce(r.wall, least(s.wall, c.wall)) - c.sent_at, 0) AS offline,
+    greatest(if(c.wall > s.heard_until, c.wall, least(s.wall, c.wall)) - c.sent_at, 0) AS offline,
 {% if any('deadlines') and any('journals') %}
     if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
 {% elif any('deadlines') %}
@@ -56,9 +61,7 @@ SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, c.position, c.stre
     false
 {% endif %} AS is_expired
 FROM {{ ref('new_claims') }} c
-JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = c.epoch AND s.station = c.station
-LEFT JOIN (SELECT client, wall FROM {{ ref('logged_sessions') }} UNION SELECT client, wall FROM {{ ref('handoffs') }}) r
-    ON r.client = c.client AND r.wall = c.wall
+JOIN heard_sessions s ON s.client = c.client AND s.epoch = c.epoch AND s.station = c.station
 {% if any('deadlines') %}
 LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
 {% if any('journals') %}
