@@ -23,7 +23,7 @@ def main(folder: str = "audit-demo") -> None:
     violated = [path for path in reports if json.loads(path.read_text())["verdict"] == "violated"]
     if not violated:
         sys.exit(f"{folder} has no report of a violation; run `python3 dev.py audit` first")
-    with open_page(width=1120, height=920) as page:
+    with open_page(width=1120, height=975) as page:
         page.goto(violated[0].with_suffix(".html").as_uri())
         shot = Image.open(io.BytesIO(page.screenshot()))
     shot.convert("RGB").quantize(128).save(PICTURE, optimize=True)
