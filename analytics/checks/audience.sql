@@ -55,6 +55,39 @@ ANTI JOIN {{ ref('settled_repeats') }} r
 WHERE d.message IS NULL AND {{ n_of('d.id') }} < {{ lookup(slot_of('d.id'), floor, 0) }} AND s.wall >= {{ since }}
 GROUP BY d.client
 
+-- check below_window if floor and (any('member_events', 'seg = 0 AND what <> ' ~ ENROLLED) or any('incarnations', 'turn > 1'))
+-- says host {host} {what}, and the state of the previous night lacks the messages that it may have received
+-- Finds a lack of evidence, for which nightly/nights.py reads earlier days again. The state has no backlog for a host
+-- that has expired or left, but a station that does not know of that yet may still serve it. Nor does the state have
+-- what an earlier device has acknowledged, and a new device repeats what the host's replicated floor does not cover.
+-- Example: bob's old phone acknowledges m on Monday. On Tuesday, his new phone begins before m.
+WITH carried AS (
+    SELECT host, max_by(incarnation, wall) AS incarnation, max(wall) AS wall
+    FROM {{ ref('session_events') }} WHERE seg = 0 GROUP BY host),
+dropped AS (
+    SELECT m.host, max(m.wall) AS wall
+    FROM {{ ref('member_events') }} m LEFT JOIN carried k ON k.host = m.host
+    WHERE m.seg = 0 AND m.what <> {{ ENROLLED }}
+        AND (m.what = {{ LEFT }} OR k.host IS NULL OR (m.incarnation IN (0, k.incarnation) AND m.wall >= k.wall))
+    GROUP BY m.host)
+SELECT 'undecided' AS severity, min_by(s.client, s.wall) AS client, 'went on after its expiry or departure' AS what
+FROM {{ ref('logged_sessions') }} s JOIN dropped d ON d.host = s.host AND s.last_wall > d.wall
+GROUP BY s.host
+HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
+    AND bool_or(s.reported > 0 AND s.last_wall >= {{ unaudited_from }})
+{% if any('carried_last_acks') %}
+UNION
+SELECT 'undecided', s.client, 'has a new device that began before what the old one had acknowledged'
+FROM {{ ref('sessions') }} s
+JOIN {{ ref('clients') }} other ON other.host = s.host AND other.client <> s.client
+JOIN {{ ref('carried_last_acks') }} m ON m.client = other.client
+    AND {{ item('s.base', 'm.slot') }} < least(m.n, {{ lookup('m.slot', cuts, NEVER) }})
+LEFT JOIN {{ ref('mismatched_counts') }} d ON d.client = s.client AND d.epoch = s.epoch AND d.sent > d.owed
+LEFT JOIN {{ ref('acks') }} a ON a.client = s.client AND a.epoch = s.epoch AND a.cursor > 0
+    AND a.wall < {{ unaudited_from }}
+WHERE s.acked > 0 AND (a.client IS NULL OR d.client IS NOT NULL)
+{% endif %}
+
 -- check not_meant if any('explicit_deliveries')
 -- says host {host} received {message}, which is not for it
 -- Finds a delivery of another host's direct message or subscription change, or of an entry that is for no host at all.

@@ -47,12 +47,6 @@ unplaced AS (
 SELECT p.station, p.restated_at, coalesce(u.n, 0) AS last_unknown, coalesce(p.wall, 0) AS last_unplaced
 FROM unplaced p LEFT JOIN {{ ref('unknown_entries') }} u ON u.slot = p.station
 
--- query next_position
--- One row in all, with the first position that `station` logged at or after `time`, or 0 if there is none. The caller
--- supplies both variables.
-SELECT coalesce(min(position), 0) AS position FROM {{ ref('orders') }}
-WHERE station = {{ station }} AND wall >= {{ time }}
-
 -- check positions_missing if any('position_gaps')
 -- says the order of station {station} has no {positions} in its log
 -- Finds a lack of evidence: a range of positions is absent from the middle of a station's logged order. A log begins

@@ -306,21 +306,15 @@ FROM {{ ref('undelivered') }} WHERE outcome = 'pending' AND NOT by_journal
 -- One row for each client and each message that it went past without acknowledging it, with the first session whose
 -- base covers the message, if there is one. Here `place` is only that session's epoch, without a position.
 --
--- `outcome` is 'unverified' if a doubt may hide the delivery, and otherwise 'missing'. For example, a segment
--- of 09:00 is missing, and with it the only session of bob that no log has. A message of 15:00 that he passes is then
--- 'missing', because that segment cannot have held it. A message that an earlier day's missing logs explain has no row.
+-- `outcome` is 'unverified' if the message overlaps a gap (see unchecked.sql), and otherwise 'missing'. Such a message
+-- has no row if the client passed it on an earlier day.
 WITH passed AS (
-{% if any('doubts') %}
+{% if any('exposed_clients') %}
     SELECT u.client, u.message, u.by_journal, u.has_delivery, u.wall,
-        if(d.client IS NOT NULL OR (u.outcome = 'unverified' AND k.client IS NOT NULL), 'unverified', 'missing')
-            AS outcome
+        if(d.client IS NULL, u.outcome, 'unverified') AS outcome
     FROM {{ ref('undelivered') }} u
-    LEFT JOIN {{ ref('doubtful_messages') }} d ON d.client = u.client AND d.message = u.message
-    LEFT JOIN (
-        SELECT DISTINCT o.client FROM {{ ref('sessions_with_unknown_past') }} o
-        ANTI JOIN {{ ref('sessions_after_gaps') }} b ON b.session = o.session
-        WHERE o.former IS NULL) k ON k.client = u.client
-    WHERE u.outcome IN ('missing', 'unverified') AND coalesce(d.affects_day, true)
+    LEFT JOIN {{ ref('unchecked_messages') }} d ON d.client = u.client AND d.message = u.message
+    WHERE u.outcome IN ('missing', 'unverified') AND coalesce(d.is_new, true)
 {% else %}
     SELECT * FROM {{ ref('undelivered') }} WHERE outcome IN ('missing', 'unverified')
 {% endif %}),

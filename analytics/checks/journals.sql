@@ -93,3 +93,25 @@ SELECT k.client, k.id AS message, k.place, k.wall,
     if(x.id IS NULL, 'it has no lifetime', 'its lifetime had not ended') AS reason
 FROM latest k LEFT JOIN {{ ref('deadlines') }} x ON x.id = k.id
 WHERE x.id IS NULL OR k.skipped_by < x.expires
+
+-- table clients_ahead if any('journal_rows')
+-- One row for each client whose journal has a session or a position that the stations' logs do not reach, with the
+-- first such delivery. Sessions before the client's first logged one do not count, because they may have been settled.
+-- Nor do deliveries that happened during a gap of an earlier day.
+SELECT g.client, min(g.place) AS place, min_by(g.wall, g.log) AS wall
+FROM {{ ref('journal_rows') }} g
+LEFT JOIN {{ ref('logged_sessions') }} s ON s.client = g.client AND s.epoch = g.epoch
+LEFT JOIN {{ ref('order_ends') }} x ON x.station = s.station
+LEFT JOIN (SELECT client, min(epoch) AS epoch FROM {{ ref('logged_sessions') }} GROUP BY client) oldest
+    ON oldest.client = g.client
+WHERE if(s.epoch IS NULL, g.epoch > coalesce(oldest.epoch, 0), g.cursor > coalesce(x.highest, 0))
+    AND (g.wall >= {{ unaudited_from }} OR {{ severity_of('g.wall', *gap_ends) }} <> 'earlier')
+GROUP BY g.client
+
+-- check journal_ahead if any('clients_ahead')
+-- says the journal of {host} continues at {place:place}, which the stations' logs do not reach
+-- Finds a lack of evidence: a journal records deliveries beyond the end of the stations' logs. Just before midnight
+-- this is only information, because the host's clock may merely be behind the station's.
+-- Example: ada's journal has a delivery at position 9 of station 1, whose uploaded log ends at position 6.
+SELECT if(wall >= {{ margin_start }}, 'info', 'undecided') AS severity, client, place, wall
+FROM {{ ref('clients_ahead') }}

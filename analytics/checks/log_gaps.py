@@ -10,7 +10,7 @@ from roamcast.analytics.derived.restatements import Restatement
 from roamcast.analytics.derived.roster import Roster
 from roamcast.analytics.engines.workspace import Workspace
 from roamcast.analytics.ingest.loading import LoadedFiles
-from roamcast.analytics.model.days import day_of
+from roamcast.analytics.model.days import DAY, day_of
 from roamcast.analytics.model.doubts import LOG_LOST, Doubt
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import NEVER
@@ -77,15 +77,9 @@ def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) 
         last_unknown = max(min(gap.last_unknown, last_settled(gap)), extent["last_unknown"])
         return replace(gap, until=until, last_unknown=last_unknown)
 
-    def located(gap: Doubt) -> Doubt:
-        if gap.next_position or gap.cause == LOG_LOST or gap.until == NEVER:
-            return gap
-        [row] = workspace.fetch("next_position", station=gap.station, time=gap.until)
-        return replace(gap, next_position=row["position"])
-
     rows = workspace.fetch("gap_extents") if any(map(is_unmeasured, gaps)) else []
     extents = {(row["station"], row["restated_at"]): row for row in rows}
-    return [widened(gap) if is_unmeasured(gap) and (gap.station, 0) in extents else gap for gap in map(located, gaps)]
+    return [widened(gap) if is_unmeasured(gap) and (gap.station, 0) in extents else gap for gap in gaps]
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +133,8 @@ class _Log:
         ]
         if gap.cause == LOG_LOST or not later:
             later = [each for each in self.roster.restatements if self.slot in each.closed]
-        return list({each.station: each for each in reversed(later)}.values())
+        first = min((each.wall for each in later), default=0)
+        return list({each.station: each for each in reversed(later) if each.wall < first + DAY}.values())
 
     def _lost(self, findings: Sequence[Finding]) -> Doubt | None:
         """Return the gap of a lost station. Its open segment is lost with it, even if no finding shows that.

@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import Any
 
 from roamcast.analytics.checks import completeness, live_order
-from roamcast.analytics.checks.doubts import downgraded, unchecked_hosts, with_host_doubts
 from roamcast.analytics.checks.findings import FINGERPRINT, Finding, run_checks
 from roamcast.analytics.checks.log_gaps import find_gaps, with_extents
 from roamcast.analytics.checks.report import Report, sorted_findings
+from roamcast.analytics.checks.unchecked import downgraded, unchecked_hosts, with_host_doubts
 from roamcast.analytics.derived.counting import begin_counting
 from roamcast.analytics.derived.phases import Evidence, Period
 from roamcast.analytics.derived.restatements import Restatements, adopt
@@ -45,14 +45,13 @@ def run_all_checks(
     checks = [step for step in all_steps() if step.kind == "check"]
 
     about_logs, gaps = _check_logs(workspace, loaded, roster, options)
-    doubts = with_host_doubts(workspace, gaps, loaded.segments, roster, options)
+    doubts, of_hosts = with_host_doubts(
+        workspace, _within_verdict(gaps, about_logs, options), loaded.segments, roster, options
+    )
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
-    intact_until = _intact_until(found, loaded, options)
-    found = list(downgraded(found, doubts, roster, options, intact_until))
-    doubts = _within_verdict(doubts, about_logs, options)
-    found += unchecked_hosts(doubts, roster)
+    found = [*downgraded(found, of_hosts, options), *unchecked_hosts(of_hosts, roster)]
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.findings([*key_findings, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]
@@ -125,7 +124,7 @@ def _check_files(workspace: Workspace, loaded: LoadedFiles, roster: Roster, opti
 
 
 def _within_verdict(doubts: list[Doubt], about_logs: Sequence[Finding], options: Options) -> list[Doubt]:
-    """Return the doubts as the report lists them.
+    """Return the gaps as the report lists them.
 
     In a run over all logs, the checks take the end of a lost station's log for an earlier gap, so that it excuses
     nothing later. Such a run has no earlier days, so that gap and its hosts still belong to the verdict.
@@ -134,16 +133,6 @@ def _within_verdict(doubts: list[Doubt], about_logs: Sequence[Finding], options:
     return [
         replace(each, affects_day=True) if each.cause == LOG_LOST and each.station in lost else each for each in doubts
     ]
-
-
-def _intact_until(findings: Sequence[Finding], loaded: LoadedFiles, options: Options) -> int:
-    """Return the time up to which the logs that lack their own last entries have everything, by any clock.
-
-    It is 0 in a night, which cuts off each log by its own clock, however wrong that is.
-    """
-    reach = _reach(loaded, options)
-    short = (row for row in findings if row["kind"] == "origin_log_missing" and not options.until)
-    return min((min(row["wall"], reach.get(row["station"], 0)) - options.margin for row in short), default=0)
 
 
 def _reach(loaded: LoadedFiles, options: Options) -> dict[int, int]:

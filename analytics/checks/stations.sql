@@ -75,9 +75,10 @@ WHERE NOT is_within_cut
 -- One row for each origin and severity, with the number of entries that other stations have ordered but the origin's
 -- own log lacks, and the first of them.
 --
--- That is a violation once the origin's log continues for the grace period, information if the origin was lost, and
--- otherwise undecided. An entry does not count if an earlier day's gap explains it. Nor does it just before midnight,
--- because the origin may order an entry after its peers do, or its clock may be ahead.
+-- That is a violation once the origin's log continues for the grace period, and undecided if that log may end early.
+-- It is information if the origin was lost, or if its log reaches midnight, because the entry then stays unsettled. An
+-- entry does not count if an earlier day's gap explains it. Nor does it just before midnight, because the origin may
+-- order an entry after its peers do, or its clock may be ahead.
 --
 -- An origin orders its entry only once it knows of a copy, which a partition can delay for days. Its log therefore
 -- continues only while it orders its own entries, or those of a station that has this one (`heard_at`).
@@ -94,7 +95,7 @@ graded AS (
             WHEN {{ in_gap('x.slot', 'x.sent_at') }} THEN NULL
             WHEN greatest(x.hlc, x.wall) >= {{ margin_start }} THEN NULL
             WHEN greatest(x.hlc, x.wall) + {{ grace }} < h.heard_at THEN 'violation'
-            ELSE 'undecided'
+            ELSE '{{ 'info' if until else 'undecided' }}'
         END AS severity
     FROM {{ ref('entries') }} x JOIN {{ ref('streams') }} t ON t.slot = x.slot
     JOIN contacts h ON h.id = x.id CROSS JOIN reach r
@@ -116,7 +117,7 @@ SELECT * FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'violation
 -- check origin_log_missing if any('entries_missing_at_origin')
 -- says the log of station {station} lacks its message {message}{more}, which another station has ordered
 -- Finds a lack of evidence: entries are absent from their origin's log, which is incomplete or ends too soon to prove a
--- fault. If the origin was lost, this is only information.
+-- fault. If the origin was lost, or a later night can decide, this is only information.
 -- Example: station 2 orders entry 6 of station 1, whose segment with that entry was not uploaded.
 SELECT * FROM {{ ref('entries_missing_at_origin') }} WHERE severity <> 'violation'
 
@@ -134,3 +135,11 @@ FROM (
         AND (u.n <= {{ lookup('u.slot', last_unknown, 0) }} OR {{ among('u.slot', lost) }})
     {% endif %})
 WHERE highest - lowest + 1 > known
+
+-- view short_logs
+-- One row for each station whose log may end early, with the first entry that it lacks and the time of that.
+--
+-- In a run over all logs, a log can end early because its upload lags. The only sign is that it lacks own entries which
+-- other stations have, and those may just be in transit.
+SELECT station, message, wall
+FROM {{ ref('entries_missing_at_origin') }} WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }}

@@ -86,3 +86,32 @@ WHERE is_enrolled OR base IS NOT NULL
 SELECT l.client, a.client AS ancestor
 FROM {{ ref('client_starts') }} l
 JOIN {{ ref('client_starts') }} a ON a.host = l.host AND a.line = l.line AND a.turn <= l.turn
+
+-- table sessions_with_unknown_past
+-- One row for each session that continues a history whose end the logs may lack. Either the previous session is in no
+-- log, or it was at another station (`former`) that has logged no handoff, or it belongs to an earlier incarnation.
+-- `former` is null in the first and the last case.
+--
+-- A session `is_late` if it began within the margin before midnight. The clocks may disagree on that, so it is also
+-- late if its base covers an entry from that time.
+WITH departures AS (SELECT client, station, max(epoch) AS epoch FROM {{ ref('handoffs') }} GROUP BY client, station),
+late_sessions
+    AS (SELECT DISTINCT b.session
+        FROM {{ ref('bases') }} b JOIN {{ ref('streams') }} t ON t.slot = b.slot WHERE b.base >= t.first_late)
+SELECT s.session, s.client, p.station AS former, s.wall >= {{ margin_start }} OR z.session IS NOT NULL AS is_late
+FROM {{ ref('logged_sessions') }} s
+LEFT JOIN {{ ref('logged_sessions') }} p ON p.client = s.client AND p.epoch = s.previous_epoch
+LEFT JOIN departures d ON d.client = p.client AND d.station = p.station
+LEFT JOIN {{ ref('client_starts') }} l ON l.first_session = s.session
+LEFT JOIN late_sessions z ON z.session = s.session
+WHERE if(s.previous_epoch = 0, l.turn > 1 OR l.join_rank <> 0, p.epoch IS NULL
+    OR (p.station <> s.station AND coalesce(d.epoch, 0) <= p.epoch))
+
+-- view clients_moved_at_midnight if until and any('sessions_with_unknown_past', 'is_late')
+-- One row for each client that changed station or incarnation around midnight, and whose earlier history may be
+-- incomplete. Each station ends the day by its own clock, so the client's last events at the old station may be in
+-- tomorrow's log. The next night reads those. `epoch` is that of the first session after such a move.
+SELECT o.client, min(s.epoch) AS epoch
+FROM {{ ref('sessions_with_unknown_past') }} o JOIN {{ ref('logged_sessions') }} s ON s.session = o.session
+WHERE o.is_late
+GROUP BY o.client

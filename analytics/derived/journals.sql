@@ -52,17 +52,17 @@ GROUP BY client, number
 
 -- table journals if any('given_events') or any('sent_events')
 -- One row for each client that is checked by its journal, with the places at which the journal begins and ends. A
--- journal may begin with settled messages, which count for `first_place` only. A client whose journal has no sends and
--- only such messages has no row.
+-- client whose journal has no sends, and only settled messages, has no row.
 SELECT client, min(first_place) AS first_place, max(last_place) AS last_place
 FROM (
-    SELECT client, place AS first_place, place AS last_place FROM {{ ref('journal_rows') }}
+    SELECT client, place AS first_place, place AS last_place, true AS is_current FROM {{ ref('journal_rows') }}
     UNION ALL
-    SELECT client, place + 1, 0 FROM {{ ref('journal_sends') }}
+    SELECT client, place + 1, 0, true FROM {{ ref('journal_sends') }}
     UNION ALL
-    SELECT client, {{ place('epoch', 'cursor') }}, NULL FROM {{ ref('given_rows') }} WHERE is_usable) extents
+    SELECT client, {{ place('epoch', 'cursor') }}, {{ place('epoch', 'cursor') }}, false
+    FROM {{ ref('given_rows') }} WHERE is_usable)
 GROUP BY client
-HAVING count(extents.last_place) > 0
+HAVING bool_or(is_current)
 
 -- query journaled_clients if any('journals')
 -- One row for each client that is checked by its journal.

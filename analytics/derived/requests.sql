@@ -117,7 +117,7 @@ UNION ALL
 FROM {{ ref('known_entries') }} x
 SEMI JOIN (
     SELECT message FROM {{ ref('undelivered') }} WHERE outcome = 'unverified'
-    {% if any('doubtful_messages') %}UNION ALL SELECT message FROM {{ ref('doubtful_messages') }}{% endif %}) u
+    {% if any('exposed_clients') %}UNION ALL SELECT message FROM {{ ref('unchecked_messages') }}{% endif %}) u
     ON u.message = x.message
 WHERE x.kind = {{ Kind.MAIL }}
 {% endif %}

@@ -77,6 +77,7 @@ WHERE given IS NULL AND wall >= {{ since }}
 -- One row for each session that began with a resume token and each origin (`slot`). The base of such a session covers
 -- what the application has `received`, whether or not it has `acked` it. An agent that restarts goes back to its last
 -- acknowledgement, so a later base can be lower. `kept` is the part of the base that no later base goes back on.
+-- The base of the next device counts too, unless the old one has acknowledged something since.
 --
 -- A session `skips` messages if it has the notice of a gap and its base is not the token's. The notice of a lost
 -- station may skip nothing. A session `continues` another one unless it is the device's first.
@@ -85,14 +86,25 @@ WITH resumed AS (
         s.gap AND (r.given IS NULL OR {{ each(item('s.base', '#') ~ ' <> ' ~ item('r.given', '#'), ' OR ') }}) AS skips
     FROM {{ ref('logged_sessions') }} s JOIN {{ ref('resumptions') }} r USING (client, epoch, station)),
 tokens AS (
-    SELECT s.session, s.client, s.epoch, s.station, s.previous_epoch, s.seen, s.skips, s.wall, k.slot,
+    SELECT s.session, s.client, s.epoch, s.station, s.previous_epoch, s.seen, s.reported, s.skips, s.wall, k.slot,
         s.previous_epoch <> 0 OR (s.follows_settled AND s.opening <> {{ JOINED_AT }}) AS continues,
         {{ item('s.base', 'k.slot') }} AS base, {{ item('s.token_acked', 'k.slot') }} AS acked,
         {{ item('if(s.skips, s.token_acked, s.base)', 'k.slot') }} AS received,
         {{ item('coalesce(s.token_given, s.base)', 'k.slot') }} AS given
     FROM resumed s CROSS JOIN {{ all_slots('k') }})
-SELECT *, greatest(least(acked, received), least(received, min(if(seen, base, NULL)) OVER later)) AS kept
-FROM tokens
+SELECT t.*, greatest(least(acked, received), least(received, min(if(seen, t.base, NULL)) OVER later
+{% if any('incarnations', 'turn > 1') %}
+    , if(max(reported) OVER later > 0 OR n.base IS NULL, NULL,
+        greatest(max(acked) OVER later, {{ item('n.base', 'slot') }})))) AS kept
+FROM tokens t
+LEFT JOIN (
+    SELECT i.client AS former, s.base FROM {{ ref('incarnations') }} i
+    JOIN {{ ref('incarnations') }} j ON j.host = i.host AND j.turn = i.turn + 1
+    JOIN {{ ref('logged_sessions') }} s ON s.session = j.first_session) n ON n.former = t.client
+{% else %}
+    )) AS kept
+FROM tokens t
+{% endif %}
 WINDOW later AS (PARTITION BY client, slot ORDER BY session DESC ROWS UNBOUNDED PRECEDING)
 
 -- table token_progress if any('token_bases')

@@ -89,7 +89,7 @@ LEFT JOIN (
 
 -- table stretch_differences if any('differing_sessions')
 -- One row for each stretch in which the station `sent` other entries than it `owed`. `lacking_digest` is the difference
--- of the digests. A session whose start is in no log has no claims and no rows; doubts.sql reports it.
+-- of the digests. A session whose start is in no log has no claims and no rows; unchecked.sql reports it.
 --
 -- A stretch `was_reported` if the host's next session reported its positions before midnight, so that an earlier night
 -- has settled them. It `may_lack_claims` if the station need not have sent some of them.
@@ -227,6 +227,17 @@ GROUP BY client, reason
 -- One row for each reason for which some of the day's deliveries are inferred.
 SELECT reason, CAST(sum(count) AS BIGINT) AS count FROM {{ ref('inferred_totals') }} GROUP BY reason ORDER BY reason
 
--- query unchecked_counts if any('inferred_totals')
--- One row for each client and reason for which neither a count nor a journal confirms some of the day's deliveries.
+-- query unchecked_counts if any('inferred_totals') or any('exposed_clients')
+-- One row for each client and reason for which some of the day's deliveries are unchecked: neither a count nor a
+-- journal confirms them, or they overlap a gap.
 SELECT client, reason, unchecked FROM {{ ref('inferred_totals') }} WHERE unchecked > 0
+{% if any('exposed_clients') %}
+UNION ALL
+SELECT c.client, 'gap', count(*)
+FROM {{ ref('counted_claims') }} c
+SEMI JOIN {{ ref('overlapping_claims') }} o
+    ON o.client = c.client AND o.epoch = c.epoch AND o.position = c.position AND o.is_unchecked
+ANTI JOIN {{ ref('inferred_claims') }} i ON i.client = c.client AND i.epoch = c.epoch AND i.position = c.position
+WHERE NOT c.is_expired
+GROUP BY c.client
+{% endif %}

@@ -15,6 +15,11 @@ LOG_LOST = "log_lost"
 BELOW_WINDOW = "below_window"
 FORGOTTEN_HOST = "forgotten_host"
 
+OF_LOG_ENDS = ("journal_ahead", "origin_log_missing")
+"""The causes that have their own findings, and that say nothing about which part of a log is missing."""
+
+OF_ONE_NIGHT = (*OF_LOG_ENDS, "session_unknown", FORGOTTEN_HOST)
+
 EARLIER = "earlier"
 """The severity of a row that a check selects, but that an earlier day's gap explains. It becomes no finding."""
 
@@ -38,13 +43,9 @@ class Doubt:
     since: str
     """The UTC day of the cause."""
     until: int = NEVER
-    """The end of a gap, or the time from which the logs show the host again."""
-    epoch: int = 0
-    """The host's first session that ends the doubt, once a log shows it."""
+    """The end of a gap, or that of the host's last delivery which overlaps it."""
     last_unknown: int = 0
     """The highest of the station's own entries that is in no log at all."""
-    next_position: int = 0
-    """The first position of the station's order after the gap, once there is one."""
     restated_at: int = 0
     """The time of the first complete restatement after the gap."""
     is_final: bool = False
@@ -54,7 +55,12 @@ class Doubt:
     affects_day: bool = False
     """Whether it makes the night undecided."""
     deliveries: int = 0
-    """The night's count of messages of which no log shows whether the host has received them."""
+    """The night's count of the host's unchecked deliveries that have no row."""
+
+    @property
+    def is_carried(self) -> bool:
+        """Whether a settled night passes the row on. The next night derives the others again, if they still hold."""
+        return self.until == NEVER and self.cause not in OF_ONE_NIGHT if self.host else bool(self.station)
 
     def final(self, midnight: int) -> Doubt:
         """Return the row as a night that ends at `midnight` settles it."""

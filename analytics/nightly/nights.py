@@ -19,10 +19,10 @@ from typing import Any
 
 import pyarrow as pa
 
-from roamcast.analytics.checks.doubts import SHORT_COUNTS
 from roamcast.analytics.checks.findings import FINGERPRINT
 from roamcast.analytics.checks.report import Report, sorted_findings
 from roamcast.analytics.checks.run import run_all_checks
+from roamcast.analytics.checks.unchecked import SHORT_COUNTS
 from roamcast.analytics.derived.counting import counted_after
 from roamcast.analytics.engines.interface import Engine, LineWriter, Row, silent
 from roamcast.analytics.engines.workspace import Workspace, ref
@@ -33,7 +33,7 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import DAY, WHOLE, day_of, span
-from roamcast.analytics.model.doubts import FORGOTTEN_HOST, awaited_stations
+from roamcast.analytics.model.doubts import BELOW_WINDOW, FORGOTTEN_HOST, awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Options, Sizes
@@ -45,6 +45,9 @@ from roamcast.analytics.nightly.settling import has_stopped_waiting, next_state
 
 _RECURRING = ("discontinuity", "restatement_differs", "base_too_low", *SHORT_COUNTS)
 """The findings that can occur again with the same host and message."""
+
+LOOK_BACK = (1, 2, 4, 8)
+"""The numbers of nights by which a night goes back, in turn, for messages that its state lacks."""
 
 Entry = tuple[int, int]
 """(slot, n)"""
@@ -126,7 +129,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
     Raises:
         EngineError: The engine failed, or the logs belong to several groups.
     """
-    report = _check_day(source, day, carried, margin, grace)
+    report, carried = _check_far_enough(source, day, carried, margin, grace)
     late = backlog_order_findings(
         report, lambda first: _check_day(source, day, source.state_before(first), margin, grace)
     )
@@ -137,6 +140,7 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
     fresh = [
         row
         for row, key in zip(findings, keys, strict=True)
+        if row["kind"] != "claim_not_given" or key_of(row | {"kind": "missing"}) not in carried.reported
         if _is_still_open(row, report) or has_recurred(row, report) or not folded.get(key, {key}) <= carried.reported
     ]
     report = replace(report, findings=sorted_findings(pa.Table.from_pylist(fresh, tables.FINDINGS)))
@@ -145,6 +149,45 @@ def audit_night(source: Source, day: str, carried: CarriedState, *, margin: int 
     report = _with_listed_names(report, source)
     discards = carried.discards.after({(row["host"], row["began"]): row["new"] for row in report.discards})
     return Night(report, without_forgotten_hosts(replace(state, counted=counted, discards=discards), report))
+
+
+def _check_far_enough(
+    source: Source, day: str, carried: CarriedState, margin: int, grace: int
+) -> tuple[Report, CarriedState]:
+    """Check a day, and return the state from which that started.
+
+    If a host has received settled messages that the state lacks, the night starts from an earlier state instead, as if
+    the nights in between had waited for logs. The finding stands if the logs of those days are gone.
+    """
+    report = _check_day(source, day, carried, margin, grace)
+    earlier, reported = carried, carried.reported
+    for number in range(1, LOOK_BACK[-1] + 1):
+        if not (earlier.day and _below_window(report)):
+            break
+        try:
+            earlier = source.state_before(earlier.day)
+        except ValueError, OSError:
+            break
+        reported |= earlier.reported
+        if number in LOOK_BACK or not earlier.day:
+            counted = replace(carried.counted, until=0)  # its positions omit the settled sessions
+            held = replace(earlier, day=carried.day, reported=reported, counted=counted, discards=carried.discards)
+            wider = _check_day(source, day, held, margin, grace)
+            if _below_window(wider) < _below_window(report) and _gaps(wider) <= _gaps(report):
+                report.workspace.close()
+                return wider, held
+            wider.workspace.close()
+    return report, carried
+
+
+def _below_window(report: Report) -> set[str]:
+    """Return the hosts that may have received settled messages, unless those are in no log."""
+    hosts = {row["host"] for row in report.findings.to_pylist() if row["kind"] == BELOW_WINDOW}
+    return set() if any(doubt.last_unknown for doubt in report.doubts) else hosts
+
+
+def _gaps(report: Report) -> set[tuple[int, int]]:
+    return {(gap.station, gap.first_segment) for gap in report.doubts if not gap.host}
 
 
 def _check_day(source: Source, day: str, carried: CarriedState, margin: int, grace: int) -> Report:

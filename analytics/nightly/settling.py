@@ -8,13 +8,12 @@ from dataclasses import replace
 from datetime import date
 from typing import Any
 
-from roamcast.analytics.checks.doubts import doubts_to_carry
 from roamcast.analytics.checks.report import Report
 from roamcast.analytics.derived.phases import Settling
 from roamcast.analytics.derived.roster import Client
 from roamcast.analytics.model.backlog import PENDING, Backlog, PackedTable, entries_schema
 from roamcast.analytics.model.days import DAY
-from roamcast.analytics.model.doubts import BELOW_WINDOW, Doubt, awaited_stations
+from roamcast.analytics.model.doubts import awaited_stations
 from roamcast.analytics.model.evidence import OK, SegmentFile
 from roamcast.analytics.model.ids import split_id
 from roamcast.analytics.model.options import Head, LastAck
@@ -75,7 +74,7 @@ def next_state(report: Report, carried: CarriedState, day: str) -> CarriedState:
         ended=carried.ended | set(report.roster.cuts),
         events=_events(report),
         has_subscriptions=carried.has_subscriptions,
-        doubts=tuple(doubt.final(report.options.until) for doubt in _doubts(report, day)),
+        doubts=tuple(doubt.final(report.options.until) for doubt in report.doubts if doubt.is_carried),
         backlog=_backlog(report),
         requests=_requests(report),
         acknowledged=_acknowledged(report, carried),
@@ -98,14 +97,6 @@ def _cutoff(report: Report) -> int:
         if lower is None:
             return cutoff
         cutoff = int(lower)
-
-
-def _doubts(report: Report, day: str) -> Iterator[Doubt]:
-    yield from doubts_to_carry(report.doubts)
-    for row in report.workspace.fetch("next_repeaters"):
-        host, incarnation = report.roster.clients[row["client"]]
-        witness = "it may receive settled messages again that its previous device had acknowledged"
-        yield Doubt(host=host, incarnation=incarnation, cause=BELOW_WINDOW, witness=witness, since=day)
 
 
 def _backlog(report: Report) -> Backlog | None:

@@ -77,8 +77,7 @@ GROUP BY client, {{ slot_of('id') }}
 -- table expiring_clients if any('undelivered', "outcome = 'inactive'")
 -- One row for each host's newest incarnation whose expiry is not settled. A station logs an expiry when it decides it,
 -- but keeps the backlog until the entry that publishes it is ordered. For example, bob expires just before midnight and
--- returns just after it, without a gap. He must then receive his backlog, so the next night needs it. If he skips one
--- of its messages, that is reported as a loss, in addition to `below_window`.
+-- returns just after it, without a gap. He must then receive his backlog, so the next night needs it.
 SELECT i.client
 FROM {{ ref('incarnations') }} i JOIN {{ ref('members') }} m ON m.host = i.host
 WHERE i.turn = i.turns
@@ -216,26 +215,6 @@ WITH awaited AS (
     {% endif %})
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message
 WHERE x.n < {{ lookup('x.slot', settled, 0) }} AND NOT x.repeats_settled
-
--- query next_repeaters if any('mismatched_messages') and any('client_starts', 'turn > line')
--- One row for each new incarnation that has yet to pass messages which an earlier incarnation has acknowledged and
--- which are now settled. It may receive them again, but no backlog has them, so the next night gets a doubt about it.
--- Only the stations' logs count here, because a station reports later what only the journal shows so far.
---
--- Only this step finds the following history. On Monday, bob's old phone acknowledges m, and his new phone begins
--- before m but goes offline. The night settles m. On Tuesday the new phone continues, and `repeating_clients` takes its
--- carried session for one that has been dealt with.
-SELECT DISTINCT b.client
-FROM {{ ref('mismatched_messages') }} b
-SEMI JOIN {{ ref('inherited_messages') }} i ON i.client = b.client AND i.message = b.message
-SEMI JOIN {{ ref('client_starts') }} l ON l.client = b.client AND l.is_active
-JOIN (SELECT client, slot, max(base) AS base FROM {{ ref('bases') }} GROUP BY client, slot) s
-    ON s.client = b.client AND s.slot = {{ slot_of('b.message') }}
-LEFT JOIN (SELECT client, slot, max(claimed) AS claimed FROM {{ ref('host_progress') }} GROUP BY client, slot) p
-    ON p.client = s.client AND p.slot = s.slot
-WHERE b.claimed = 0 AND {{ n_of('b.message') }} > greatest(s.base, p.claimed)
-    AND {{ n_of('b.message') }} < {{ lookup('s.slot', settled, 0) }}
-ORDER BY b.client
 
 -- query next_pending
 -- One row for each client and each entry of its next backlog, with the client as host and incarnation, as the state

@@ -114,7 +114,7 @@ def pack_doubts(doubts: Sequence[Doubt]) -> PackedTable:
 
 def unpack_doubts(table: PackedTable | None) -> tuple[Doubt, ...]:
     """Reverse `pack_doubts`."""
-    return tuple(Doubt(**row) for row in _rows(table))
+    return tuple(Doubt(**{name: row[name] for name in _DOUBTS.names}) for row in _rows(table))
 
 
 def pack_discards(discards: Discards) -> PackedTable:

@@ -26,7 +26,7 @@ INFERRED = {
 }
 """The reasons for which no station's count confirms a delivery, with their words."""
 
-UNCHECKED = INFERRED | {"gap": "in doubt because of a gap in the logs"}
+UNCHECKED = INFERRED | {"gap": "that a gap in the logs overlaps"}
 """The reasons for which neither a count nor a journal confirms a delivery, with their words."""
 
 OPTIONAL = {
@@ -50,6 +50,7 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     for row in report.workspace.fetch("unchecked_counts"):
         by_host[report.roster.clients[row["client"]][0], row["reason"]] += row["unchecked"]
     checked = deliveries - by_host.total()
+    unconfirmed = sum(number for (_, reason), number in by_host.items() if reason in INFERRED)
     for doubt in doubts:  # several gaps may leave the same message in doubt, but only one of them counts it
         if doubt.affects_day and doubt.deliveries:
             by_host[doubt.host, "gap"] += doubt.deliveries
@@ -71,7 +72,9 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
     }
     findings = report.findings.select(["kind", "severity", "count"]).to_pylist()
     unsent = sum(row["count"] for row in findings if (row["kind"], row["severity"]) == ("not_sent", VIOLATION))
-    return content | {"sentence": _sentence(content, unsent, [doubt for doubt in doubts if not doubt.host])}
+    text = f"{counted(unsent, 'message was', 'messages were')} owed and never sent. " if unsent else ""
+    text += _about_deliveries(content, journaled=sum(inferred.values()) - unconfirmed)
+    return content | {"sentence": text + _about_the_rest(content, [doubt for doubt in doubts if not doubt.host])}
 
 
 def unchecked_lines(content: Mapping[str, Any], limit: int) -> list[str]:
@@ -124,7 +127,7 @@ def _reasons(numbers: Mapping[str, int], words: Mapping[str, str]) -> str:
     return natural_list([f"{count(number)} {words[reason]}" for reason, number in numbers.items() if number])
 
 
-def _about_deliveries(content: Mapping[str, Any]) -> str:
+def _about_deliveries(content: Mapping[str, Any], journaled: int) -> str:
     text = "The logs show no deliveries."
     if total := content["counted"] + sum(content["inferred"].values()):
         text = (
@@ -132,19 +135,16 @@ def _about_deliveries(content: Mapping[str, Any]) -> str:
         )
     if inferred := _reasons(content["inferred"], INFERRED):
         text += f" The rest are only inferred from acknowledgements: {inferred}."
-        if journaled := content["deliveries"]["checked"] - content["counted"]:
+        if journaled:
             text += f" Journals confirm {count(journaled)} of those."
     if optional := _reasons(content["optional"], OPTIONAL):
         text += f" Optional deliveries may or may not have happened: {optional}."
     return text
 
 
-def _sentence(content: Mapping[str, Any], unsent: int, gaps: list[Doubt]) -> str:
+def _about_the_rest(content: Mapping[str, Any], gaps: list[Doubt]) -> str:
     hosts, unchecked = content["hosts"], content["deliveries"]["unchecked"]
-    text = f"{counted(unsent, 'message was', 'messages were')} owed and never sent. " if unsent else ""
-    text += _about_deliveries(content)
-    if unchecked:
-        text += f" {counted(unchecked, 'delivery is', 'deliveries are')} unchecked."
+    text = f" {counted(unchecked, 'delivery is', 'deliveries are')} unchecked." if unchecked else ""
     if hosts["unchecked"]:
         text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full."
     elif hosts["checked"] and not unchecked:

@@ -10,8 +10,8 @@ from typing import Any
 
 from humanize import natural_list
 
-from roamcast.analytics.checks.doubts import RESTS_ON_ABSENCE, SHORT_COUNTS
 from roamcast.analytics.checks.report import Report
+from roamcast.analytics.checks.unchecked import RESTS_ON_ABSENCE, SHORT_COUNTS
 from roamcast.analytics.model.tables import UNDECIDED
 from roamcast.analytics.report.formatting import KEY_MAX, PATH_MAX, shown
 from roamcast.analytics.report.kinds import CAUSES, CONSEQUENCES, FETCH, REPAIR, START, UPLOAD, kind_of

@@ -5,22 +5,13 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
-import traceback
 from collections import Counter
 from collections.abc import Iterable
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from roamcast.analytics.engines.spark.engine import SparkEngine
-from tests.soak.histories.checker import Outcome, check_locally, check_on
-
-
-def _checked(seed: int) -> Outcome:
-    """Let the search go on after a seed in which a core or the audit has raised an error."""
-    try:
-        return check_locally(seed)
-    except Exception:
-        return Outcome([f"seed {seed}"], [traceback.format_exc(limit=-3)])
+from tests.soak.histories.checker import COMPLETE, WITH_GAPS, Outcome, check_on, check_or_report
 
 
 def _show(outcomes: Iterable[Outcome], record: Path | None) -> int:
@@ -34,8 +25,9 @@ def _show(outcomes: Iterable[Outcome], record: Path | None) -> int:
             outcome.failed.save(record / f"{outcome.failed.seed}.json.xz")
     for name, count in sorted(tally.items()):
         print(f"{name} ({count})")
-    if tally["deliveries"]:
-        print(f"{tally['deliveries counted'] / tally['deliveries']:.1%} of the deliveries were counted")
+    for logs in (COMPLETE, WITH_GAPS):
+        if total := tally[f"deliveries {logs}"]:
+            print(f"{tally[f'deliveries {logs}: checked'] / total:.1%} of the deliveries {logs} were checked")
     print(f"{failed} failed")
     return int(bool(failed))
 
@@ -52,7 +44,7 @@ def main() -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.count)
     if not arguments.spark:
         with ProcessPoolExecutor(arguments.jobs) as pool:
-            return _show(pool.map(_checked, seeds), arguments.record)
+            return _show(pool.map(check_or_report, seeds), arguments.record)
     with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
         return _show((check_on(engine, seed, Path(folder, str(seed))) for seed in seeds), arguments.record)
 

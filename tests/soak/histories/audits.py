@@ -21,6 +21,9 @@ Finding = dict[str, Any]
 """A row of the audit's findings, with its host's number as `number`, or 0."""
 
 
+OTHER_HOSTS = "the report says that a gap may affect other hosts"
+
+
 class Row(NamedTuple):
     """A delivery according to the audit."""
 
@@ -52,6 +55,10 @@ class Result:
     inferred: Counter[str]
     """The deliveries that no count confirms, by reason."""
     state: CarriedState
+    has_gap: bool
+    """Whether the report says that missing logs may hold other hosts and deliveries."""
+    unchecked: int
+    """The number of rows that the report lists as unchecked."""
 
     @classmethod
     def of(cls, night: Night) -> Result:
@@ -59,13 +66,15 @@ class Result:
         with closing(report.workspace):
             clients = report.roster.clients
             claims = report.workspace.rows("SELECT client, id, wall, is_expired FROM ${counted_claims}")
+            unchecked = sum(row["unchecked"] for row in report.workspace.fetch("unchecked_counts"))
             inferred = Counter({row["reason"]: row["count"] for row in report.workspace.fetch("inferred_counts")})
             findings = report.findings.to_pylist()
         for row in findings:
             row["number"] = clients[row["client"]][0] if row["host"] else 0
         rows = [Row(clients[client], split_id(entry), *more) for client, entry, *more in map(dict.values, claims)]
+        has_gap = any(doubt.affects_day and not doubt.host for doubt in report.doubts)
         stored = CarriedState.parsed(night.state.files().__getitem__)
-        return cls(night.state.day, report.verdict, findings, rows, inferred, stored)
+        return cls(night.state.day, report.verdict, findings, rows, inferred, stored, has_gap, unchecked)
 
     @property
     def period(self) -> tuple[int, int]:
@@ -74,7 +83,7 @@ class Result:
     def essence(self) -> tuple[Any, ...]:
         """Return what must not depend on the engine."""
         findings = [(row["severity"], row["kind"], row["host"], row["slot"], row["n"]) for row in self.findings]
-        return self.verdict, findings, sorted(self.rows), self.inferred, self.state.events
+        return self.verdict, findings, sorted(self.rows), self.unchecked, self.inferred, self.state.events
 
     def of_severity(self, *severities: str) -> list[Finding]:
         return [row for row in self.findings if row["severity"] in severities]

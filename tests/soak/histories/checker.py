@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,6 +17,8 @@ from tests.soak.histories.history import generate, with_fault
 from tests.soak.histories.truth import Truth
 from tests.soak.histories.uploads import upload
 from tests.unit.analytics.auditing import source
+
+COMPLETE, WITH_GAPS = "with complete logs", "with gaps"
 
 RULES = (
     violations.wrong_verdicts,
@@ -56,11 +59,13 @@ class Outcome:
         return self
 
     def count(self, audits: Audits) -> None:
-        """Add the nights and the deliveries of one history."""
+        """Add the nights and the deliveries of one history. A delivery without a row counts as unchecked."""
+        logs = WITH_GAPS if audits.truth.gaps else COMPLETE
+        self.tally[f"deliveries {logs}"] += len({each.witness for each in deliveries.lacking_rows(audits)})
         for night in audits.nights:
             delivered = sum(not row.is_expired for row in night.rows)
-            self.tally.update({f"nights: {night.verdict}": 1, "deliveries": delivered})
-            self.tally["deliveries counted"] += delivered - night.inferred.total()
+            self.tally.update({f"nights {logs}: {night.verdict}": 1, f"deliveries {logs}": delivered})
+            self.tally[f"deliveries {logs}: checked"] += delivered - night.unchecked
             self.tally.update({f"deliveries inferred: {reason}": count for reason, count in night.inferred.items()})
 
 
@@ -73,6 +78,14 @@ def check_locally(seed: int) -> Outcome:
     if faulty := with_fault(history, outcome.tally):
         outcome.judge(Audits.of(faulty, correct=correct))
     return outcome
+
+
+def check_or_report(seed: int) -> Outcome:
+    """Let the search go on after a seed in which a core or the audit has raised an error."""
+    try:
+        return check_locally(seed)
+    except Exception:
+        return Outcome([f"seed {seed}"], [traceback.format_exc(limit=-3)])
 
 
 def check_on(engine: Engine, seed: int, logs: Path) -> Outcome:

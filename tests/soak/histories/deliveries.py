@@ -11,7 +11,7 @@ from roamcast.middleware.model.delivery_log import EXPIRED, EXPIRY, MEMBER, SESS
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import PRESENCE_KINDS, Kind
 from roamcast.middleware.model.rows import entry as component
-from tests.soak.histories.audits import Audits, Objection, Result, Row
+from tests.soak.histories.audits import OTHER_HOSTS, Audits, Objection, Result, Row
 from tests.soak.histories.simulation import Client, Entry, Receipt
 from tests.soak.histories.truth import Truth
 
@@ -55,7 +55,7 @@ def lacking_rows(audits: Audits) -> Iterator[Objection]:
             is_lacking = each.is_acknowledged and _key(truth, each) not in rows
             if is_lacking and (ack := truth.acknowledgement(each.client, each.place)):
                 result = audits.night_of(_due(truth, each, ack.wall)) if results is audits.nights else audits.whole
-                excuse = truth.why_not_owed(each) or _doubt(each, result)
+                excuse = truth.why_not_owed(each) or _doubt(each, result) or _other_hosts(truth, each, ack.wall, result)
                 if result is not audits.whole:
                     excuse = excuse or _reported_late(truth, each, ack.wall)
                 yield _objection("delivery without a row", result, each, excuse)
@@ -92,6 +92,11 @@ def _doubt(delivery: Row | Receipt, result: Result) -> str | None:
     """Excuse a host that the run does not call clean. Other rules check that verdict."""
     hosts = {row["number"] for row in result.of_severity(UNDECIDED, VIOLATION)}
     return "the host is undecided or violated" if delivery.client[0] in hosts else None
+
+
+def _other_hosts(truth: Truth, delivery: Receipt, reported_at: int, result: Result) -> str | None:
+    """Excuse a delivery that overlaps a gap, if the run says that the gap may affect hosts which it does not name."""
+    return OTHER_HOSTS if result.has_gap and truth.overlaps_gap(delivery.entry, reported_at) else None
 
 
 def _reported_late(truth: Truth, delivery: Row | Receipt, reported_at: int) -> str | None:

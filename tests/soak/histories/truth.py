@@ -10,11 +10,24 @@ from functools import cached_property
 from operator import attrgetter
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 from roamcast.analytics.model.days import DAY
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import ACK, CLOSED, ENDED, EVENTS, GIVEN, ORDER, SESSION, TOKEN, UNACKED
+from roamcast.analytics.model.ids import NEVER
+from roamcast.analytics.model.options import MARGIN
+from roamcast.middleware.model.delivery_log import (
+    ACK,
+    CLOSED,
+    ENDED,
+    EVENTS,
+    GIVEN,
+    ORDER,
+    RESTATED,
+    SESSION,
+    TOKEN,
+    UNACKED,
+)
 from roamcast.middleware.model.rows import STATION_KINDS, Kind, entry, wildcard_of
 from tests.soak.histories.simulation import Client, Entry, Place, Receipt
 from tests.unit.analytics import audit_events
@@ -33,6 +46,14 @@ class Harm:
     """The message that was skipped, repeated, or overtaken by one of its effects."""
     place: Place
     """The place from which an acknowledgement proves the harm."""
+
+
+class Gap(NamedTuple):
+    """The time for which the audit lacks a station's log: until its next restatement, or until it is declared lost."""
+
+    station: int
+    begin: int
+    end: int
 
 
 @dataclass
@@ -115,6 +136,22 @@ class Truth:
         """For each lost station, the time at which the last of the others logged its removal."""
         return {each.slot: each.wall for each in self.events[CLOSED] if not each.heir}
 
+    @cached_property
+    def gaps(self) -> list[Gap]:
+        """The gaps. A history without any has complete logs."""
+        gaps = [Gap(station, 0, end) for station, end in self.lost.items() if station not in self.stations]
+        for file in (file for file in self.files if file.is_missing):
+            begin = file.header["opened"]
+            own = (each for each in self.events[RESTATED] if each.station == file.station and not each.file.is_missing)
+            repairs = (each.wall for each in own if each.wall > begin)
+            gaps.append(Gap(file.station, begin, self.lost.get(file.station) or next(repairs, NEVER)))
+        return gaps
+
+    @property
+    def stations(self) -> set[int]:
+        """The slots of the stations that have logged something."""
+        return {file.station for file in self.files} - {0}
+
     # ---- messages ----
 
     @cached_property
@@ -138,6 +175,21 @@ class Truth:
     def sessions(self) -> dict[tuple[Client, int], Event]:
         """The `session` event of each client and epoch."""
         return {(each.client, each.e): each for each in self.events[SESSION]}
+
+    def overlaps_gap(self, entry: Entry, acknowledged_at: int) -> bool:
+        """Return whether a delivery was on its way between the start of a gap and the next restatement after it."""
+        sent_at = self.entries[entry].wall if entry in self.entries else 0
+        return any(acknowledged_at >= gap.begin - MARGIN and sent_at <= self._restated(gap) for gap in self.gaps)
+
+    def _restated(self, gap: Gap) -> int:
+        """Return the time of the next restatement. After a loss, that is the last of the other stations' next ones."""
+        later = [each for each in self.events[RESTATED] if each.wall >= gap.end and not each.file.is_missing]
+        firsts = {each.station: each.wall for each in reversed(later) if each.wall < later[0].wall + DAY}
+        return (max(firsts.values(), default=NEVER) if gap.station in self.lost else gap.end) + 2 * MARGIN
+
+    def is_hidden(self, client: Client, epoch: int) -> bool:
+        """Return whether the audit lacks the start of a session."""
+        return (client, epoch) not in self.sessions or self.sessions[client, epoch].file.is_missing
 
     def has_gap_notice(self, client: Client, epoch: int) -> bool:
         return (client, epoch) in self.sessions and bool(self.sessions[client, epoch].gap)

@@ -14,7 +14,7 @@ from tests.unit.analytics.segment_files import encoded
 
 
 def upload(truth: Truth, logs: Path) -> None:
-    slots = sorted({file.station for file in truth.files} - {0})
+    slots = sorted(truth.stations)
     secrets = {slot: Ed25519PrivateKey.from_private_bytes(bytes([slot]) * 32) for slot in slots}
     publics = {slot: secret.public_key().public_bytes_raw() for slot, secret in secrets.items()}
     keys = tuple(StationKeys(f"s{slot}", slot, (public.hex(),)) for slot, public in publics.items())

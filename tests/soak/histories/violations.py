@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from roamcast.analytics.model.tables import UNDECIDED, VIOLATION
 from roamcast.analytics.model.verdict import verdict
 from roamcast.middleware.model.delivery_log import place
-from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
+from tests.soak.histories.audits import OTHER_HOSTS, Audits, Finding, Objection, Result, objection_to
 from tests.soak.histories.faults import IN_FRAMES
 from tests.soak.histories.simulation import Entry
 from tests.soak.histories.truth import Truth
@@ -46,7 +46,8 @@ def _is_misled_sender(row: Finding, truth: Truth) -> bool:
 def missed_fault(audits: Audits) -> Iterator[Objection]:
     """Require the fault by the night that has its proof, or by the next one if that comes just before midnight.
 
-    If the start of the harmed session is in a missing segment, the night of that segment may call the host undecided.
+    If the harm overlaps a gap, that night may call the host undecided instead. If the proof itself is in the gap, it
+    need only say that other hosts may be affected.
     """
     truth, harm = audits.truth, audits.truth.harm
     if harm is None:
@@ -55,12 +56,14 @@ def missed_fault(audits: Audits) -> Iterator[Objection]:
     proof = count or truth.acknowledgement(harm.client, harm.place)
     due = audits.nights_around(proof.wall)
     until_then = [night for night in audits.nights if night.day <= due[-1].day]
-    session = truth.sessions.get((harm.client, harm.place[0]))
-    lacking = [audits.night_of(session.wall)] if session and session.file.is_missing else []
-    for results, deciding in ((until_then, lacking + due), ([audits.whole], [audits.whole])):
+    for results, deciding in ((until_then, due), ([audits.whole], [audits.whole])):
         is_named = any((harm.client[0], truth.message(harm.entry)) in _violations(audits, each) for each in results)
         if not is_named and not any(_holds_harm(row, truth) for each in results for row in each.findings):
-            excuse = _doubt(truth, harm.client[0], deciding) or truth.why_not_owed(harm)
+            excuse = truth.why_not_owed(harm)
+            if truth.overlaps_gap(harm.entry, proof.wall):
+                is_hidden = proof.file.is_missing or truth.is_hidden(harm.client, harm.place[0])
+                excuse = excuse or _doubt(truth, harm.client[0], deciding)
+                excuse = excuse or (OTHER_HOSTS if is_hidden and any(each.has_gap for each in results) else None)
             yield Objection("missed fault", deciding[-1].day, harm.client[0], str(harm), excuse)
 
 

@@ -8,7 +8,9 @@ from datetime import date, timedelta
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.nightly.carried import CarriedState
 from roamcast.analytics.nightly.nights import Night
+from roamcast.analytics.report.summary import summary
 from tests.unit.analytics.auditing import run_night
+from tests.unit.analytics.reports import about
 
 
 def day(number: int) -> str:
@@ -19,6 +21,10 @@ def day(number: int) -> str:
 def found(night: Night) -> list[tuple[str, str, tuple[int, int]]]:
     """Return the kind, the host and the message of each finding."""
     return [(row["kind"], row["host"], (row["slot"], row["n"])) for row in night.report.findings.to_pylist()]
+
+
+def summary_of(night: Night) -> dict:
+    return summary(night, about(day=night.state.day))
 
 
 def delivered(night: Night) -> int:

@@ -19,7 +19,7 @@ from tests.unit.analytics import simulated
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, resume, swap_positions
 from tests.unit.analytics.auditing import run_night, run_whole
 from tests.unit.analytics.backlog_world import AWAY, CAUSE, EFFECT, MAIL, ON_TOPIC, SUB, bob_sleeps, replay
-from tests.unit.analytics.night_series import day, delivered, found
+from tests.unit.analytics.night_series import day, delivered, found, without
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.segment_files import store
 from tests.unit.analytics.states import as_of_0_3, load_before, save
@@ -204,27 +204,22 @@ def test_nights_that_end_amid_traffic_count_every_delivery_once(scenario: str, c
     assert any(backlogs) and total == delivered(run_whole(segments))
 
 
-def test_a_host_that_an_older_version_left_behind_is_undecided_until_it_has_caught_up(first: Night) -> None:
+@pytest.mark.full("skips-without the old logs")
+@pytest.mark.long
+@pytest.mark.parametrize("has_logs", [True, False], ids=["with the old logs", "without the old logs"])
+@pytest.mark.parametrize("host", ["skips", "receives"])
+def test_a_host_that_an_older_version_left_behind_is_checked_by_the_old_logs(first: Night, host, has_logs) -> None:
     world = bob_sleeps()
-    world.log_ack(B, station=2, epoch=1, cursor=world.order[2].index(MAIL) + 1)
-    world.now += DAY
-    world.send(C)
+    if host == "skips":
+        world.base[B] = list(world.vector[2])
+        world.attach(B, 2)
     world.deliver_all()
+    segments = world.days(AWAY + 2)
     state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
-    for number in (AWAY, AWAY + 1):
-        night = run_night(world.days(AWAY + 2), day(number), state)
-        assert found(night) == [("below_window", "bob", (0, 0))]
-        state = night.state
-    assert not state.doubts
-
-
-def test_a_host_that_was_left_behind_cannot_skip_its_backlog_on_an_unaudited_day(first: Night) -> None:
-    world = bob_sleeps()
-    world.base[B] = list(world.vector[2])
-    world.attach(B, 2)
-    state = as_of_0_3(first.state, backlog={}, left_behind=[(B, INCARNATION[B])])
-    night = run_night(world.days(AWAY + 2), day(AWAY + 1), state)
-    assert found(night) == [("below_window", "bob", (0, 0))] and not night.state.doubts
+    state = run_night(segments, day(1), state).state
+    night = run_night(segments if has_logs else without(segments, (1, 1), (2, 1)), day(AWAY + 1), state)
+    expected = {"below_window"} if not has_logs else {"missing"} if host == "skips" else set()
+    assert {kind for kind, _, _ in found(night)} == expected
 
 
 def bob_expires() -> TopicWorld:
@@ -242,7 +237,7 @@ def expired(first: Night) -> CarriedState:
 @pytest.mark.full("skips", "is notified")
 @pytest.mark.long
 @pytest.mark.parametrize("host", ["skips", "receives", "is notified"])
-def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: CarriedState, host: str) -> None:
+def test_an_expired_host_is_checked_if_it_returns_without_a_notice(expired: CarriedState, host: str) -> None:
     world = bob_expires()
     if host != "receives":
         world.base[B] = list(world.vector[1])
@@ -250,8 +245,11 @@ def test_an_expired_host_is_undecided_if_it_returns_without_a_notice(expired: Ca
     world.send(C)
     world.deliver_all()
     night = run_night(world.days(AWAY + 2), day(AWAY + 1), expired)
-    assert found(night) == [("discontinuity" if host == "is notified" else "below_window", "bob", (0, 0))]
-    assert not night.state.doubts
+    kinds = {"skips": {"missing"}, "receives": set(), "is notified": {"discontinuity"}}[host]
+    assert ({kind for kind, _, _ in found(night)}, night.state.doubts) == (kinds, ())
+    if host != "is notified":
+        without_old_logs = run_night(without(world.days(AWAY + 2), (1, 1), (2, 1)), day(AWAY + 1), expired)
+        assert found(without_old_logs) == [("below_window", "bob", (0, 0))]
 
 
 @pytest.mark.parametrize("name", [*BACKLOG_FILES, EVENTS_FILE, HOSTS_FILE])

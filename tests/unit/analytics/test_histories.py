@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -34,10 +37,11 @@ def test_a_history_that_has_found_a_fault(name: str) -> None:
 
 
 def test_a_fault_is_planted_and_found() -> None:
-    outcome = check_locally(20_001)
-    assert outcome.failures == []
-    assert not outcome.tally["planted nothing"]
-    assert outcome.tally["deliveries counted"]
+    command = [sys.executable, "-m", "tests.soak.histories", "20001"]
+    search = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
+    assert search.returncode == 0, search.stdout + search.stderr
+    assert "planted: " in search.stdout
+    assert re.search(r"^[1-9][\d.]+% of the deliveries with .* were checked$", search.stdout, re.MULTILINE)
 
 
 @pytest.mark.long

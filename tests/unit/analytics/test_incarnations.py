@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from roamcast.analytics.nightly.carried import CarriedState
+from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, entry_hash
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import A, B, C
 from tests.unit.analytics.auditing import run_night
-from tests.unit.analytics.night_series import day, delivered, found, nights, violations
+from tests.unit.analytics.counting_world import attached_counting_world
+from tests.unit.analytics.night_series import day, delivered, found, nights, violations, without
 from tests.unit.analytics.topic_world import (
     DAY,
     TopicWorld,
@@ -49,23 +51,20 @@ def findings_by_night(world: TopicWorld, *numbers: int) -> list[list[tuple[str, 
     return [found(night) for night in audited]
 
 
-UNCHECKED = [("below_window", "bob", (0, 0))]
-
-
 @pytest.mark.full("begins in settled messages", "sleeps before its repeats")
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("lags", "installs", "reads", "expected"),
     [
-        pytest.param(True, 1, 1, [([], 1), (UNCHECKED, 2), ([], 1)], id="begins in settled messages"),
-        pytest.param(True, 0, 1, [([], 1), (UNCHECKED, 1), ([], 1)], id="sleeps before its repeats"),
-        pytest.param(True, 1, 2, [([], 1), ([], 1), (UNCHECKED, 1), ([], 1)], id="begins there and sleeps"),
+        pytest.param(True, 1, 1, [([], 1), ([], 3), ([], 1)], id="begins in settled messages"),
+        pytest.param(True, 0, 1, [([], 1), ([], 2), ([], 1)], id="sleeps before its repeats"),
+        pytest.param(True, 1, 2, [([], 1), ([], 1), ([], 3), ([], 1)], id="begins there and sleeps"),
         pytest.param(True, 0, 0, [([], 2), ([], 1)], id="repeats on the same day"),
         pytest.param(False, 1, 1, [([], 1), ([], 1), ([], 1)], id="repeats nothing"),
         pytest.param(False, 0, 1, [([], 1), ([], 1)], id="repeats nothing and sleeps"),
     ],
 )
-def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs, reads, expected, monkeypatch) -> None:
+def test_what_a_new_device_receives_again_is_counted(lags, installs, reads, expected, monkeypatch) -> None:
     """Bob gets one message a day. His floor `lags` behind all of them, or is up to date."""
     world = attached_world()
     old_floor = list(world.vector[2])
@@ -85,29 +84,25 @@ def test_what_a_new_device_receives_again_is_counted_or_in_doubt(lags, installs,
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("sleeper", [A, B], ids=["another host's", "its own"])
-def test_an_older_backlog_does_not_end_the_doubt_about_repeats(sleeper: int, monkeypatch) -> None:
-    """At station 2, a message from a backlog precedes two repeats. The new device takes one repeat a day."""
-    world = attached_world()
-    world.attach(B, 1)
-    world.attach(A, 2)
+@pytest.mark.parametrize("has_logs", [True, False], ids=["with the old logs", "without them"])
+def test_a_new_device_takes_one_repeat_a_day(has_logs: bool, monkeypatch) -> None:
+    world = attached_counting_world()
     floor = world.received_vector(B)
-    world.send(A, to=sleeper)
-    first = len(world.order[2])
-    world.send(C, to=B)
-    world.send(C, to=B)
-    world.ack(B)
+    repeats = [world.send(C, to=B) for _ in range(2)]
     world.replicate()
+    world.ack(B)
     reinstall(world, monkeypatch, floor)
-    for cursor in (first + 1, first + 2):
+    world.now += DAY
+    for entry in repeats:
         world.now += DAY
-        world.log_ack(B, station=2, epoch=1, cursor=cursor)
-    for _ in range(2):
-        world.send(C, to=B)
-        world.replicate()
-        world.ack(B)
-        world.now += DAY
-    assert findings_by_night(world, 0, 1, 2, 3) == [[], UNCHECKED, UNCHECKED, []]
+        position = world.order[2].index(entry) + 1
+        world.log_ack(B, station=2, epoch=1, cursor=position)
+        world.logs[2][-1][2] += [1, 1, entry_hash(position, *entry) % DIGEST_MODULUS]
+    segments = world.days(4)
+    state = nights(segments, (0, 1))[-1].state
+    later = nights(segments if has_logs else without(segments, (1, 1), (2, 1)), (2, 3), state)
+    unchecked = [("below_window", "bob", (0, 0)), ("sent_extra", "bob", (0, 0))]
+    assert [(found(night), delivered(night)) for night in later] == [([], 1) if has_logs else (unchecked, 0)] * 2
 
 
 def sleeps_before_a_repeat(monkeypatch: pytest.MonkeyPatch) -> TopicWorld:
@@ -121,7 +116,7 @@ def sleeps_before_a_repeat(monkeypatch: pytest.MonkeyPatch) -> TopicWorld:
 
 @pytest.mark.long
 @pytest.mark.parametrize("event", ["quiet day", "skipped night", "handoff", "second reinstall"])
-def test_repeats_make_exactly_one_night_undecided(event: str, monkeypatch) -> None:
+def test_repeats_leave_no_night_undecided(event: str, monkeypatch) -> None:
     world = sleeps_before_a_repeat(monkeypatch)
     if event == "second reinstall":
         reinstall(world, monkeypatch, world.received_vector(B), rank=2)
@@ -132,11 +127,11 @@ def test_repeats_make_exactly_one_night_undecided(event: str, monkeypatch) -> No
     for number in (2, 3):
         broadcast_at_noon(world, number, A, B, C)
     numbers = (0, 2, 3) if event == "skipped night" else (0, 1, 2)
-    assert findings_by_night(world, *numbers) == [[], UNCHECKED, []]
+    assert findings_by_night(world, *numbers) == [[], [], []]
 
 
 @pytest.mark.long
-def test_the_doubt_about_repeats_excuses_no_other_message(monkeypatch) -> None:
+def test_repeats_excuse_no_other_message(monkeypatch) -> None:
     world = sleeps_before_a_repeat(monkeypatch)
     waiting = broadcast_at_noon(world, 1, A, C)
     world.now += DAY

@@ -71,9 +71,7 @@ def test_a_spool_may_be_delivered_after_the_day_of_its_station_has_ended() -> No
     assert kinds_by_night(nights_with_clocks(world, world.now + STEP, {1: lambda _: 25 * STEP})) == [[], []]
 
 
-@pytest.mark.parametrize(
-    ("host", "kinds"), [("skips", ["below_window", "missing"]), ("receives", ["below_window"]), ("is notified", [])]
-)
+@pytest.mark.parametrize(("host", "kinds"), [("skips", ["missing"]), ("receives", []), ("is notified", [])])
 def test_a_backlog_is_checked_if_its_host_expires_just_before_midnight(host: str, kinds: list[str]) -> None:
     world = story()
     world.send(B)

@@ -343,7 +343,7 @@ def test_a_missing_segment_may_hide_that_a_body_was_lost(missing, severity) -> N
     world.ack(A)
     night = nights(without(world.days(4, journals=(A,)), *missing), range(4))[-1]
     found = {(row["kind"], row["severity"]) for row in of_severity(night.report, "violation", "undecided")}
-    of_gap = {("below_window", "undecided")} if missing else set()
+    of_gap = {("evidence", "undecided")} if missing else set()
     assert found == {("not_sent", severity), ("claim_not_given", severity)} | of_gap
 
 

@@ -115,7 +115,7 @@ def test_the_audit_recovers_from_a_day_that_no_log_has(monkeypatch: pytest.Monke
     world.send(C, to=A)
     world.replicate()
     *_, giving_up, last = world.nights(without=[(1, 1), (2, 1)])
-    assert {row["kind"] for row in of_severity(giving_up.report, "violation", "undecided")} <= {"logs_given_up"}
+    assert of_severity(giving_up.report, "violation") == []
     assert (of_severity(last.report, "violation", "undecided"), received(last)) == ([], EVERYBODY)
 
 

@@ -116,9 +116,9 @@ def families() -> TopicWorld:
     return world
 
 
-def attached_world() -> TopicWorld:
+def attached_world(kind=TopicWorld) -> TopicWorld:
     """Return a world without messages, in which ann and cid are attached to station 1, and bob to station 2."""
-    world = TopicWorld()
+    world = kind()
     for host in (A, C, B):
         world.enrol(host)
     world.replicate()
