@@ -253,7 +253,7 @@ KINDS: dict[str, Kind] = {
     "file_ignored": Kind("Ignored files", "A file has neither the name nor the first bytes of a log segment.", _NOTE),
     "unverified": Kind(
         "Deliveries that cannot be verified",
-        "A session marks messages as delivered, and the log of the previous session is incomplete.",
+        "A host is past messages whose delivery may be in a missing part of the logs.",
         FETCH,
         SESSION,
     ),

@@ -35,8 +35,8 @@ _GONE = (
 )
 _EARLIER = (
     "This may follow from an earlier gap in the logs, which the report lists as not checked. If a copy of those logs "
-    "has survived, restore it and audit the days since then again. A station of version 0.3.0 or older does not "
-    "restate what the gap has hidden, so upgrade it."
+    "has survived, restore it and audit the days since then again. Otherwise nothing can be done, and the nights are "
+    "decided again once each host has caught up or expired."
 )
 _LATE_START = "Later days are checked without the first segments. To check this day too, they are needed. "
 _RETIRED = UPLOAD + " A retired station cannot start again, so the day stays undecided if that copies nothing."
@@ -111,7 +111,7 @@ class Remedies:
     def _follows_from_gap(self, rows: Rows) -> bool:
         if rows[0]["severity"] != UNDECIDED or all(doubt.host for doubt in self._report.doubts):
             return False
-        kinds = {*RESTS_ON_ABSENCE, *SHORT_COUNTS, "evidence", "unverified", "send_lost", "stamp_understated"}
+        kinds = {*RESTS_ON_ABSENCE, *SHORT_COUNTS, "evidence", "unverified", "sent_extra", "send_lost", "stamp_understated"}
         return rows[0]["kind"] in kinds
 
     def _stations(self, rows: Rows) -> str:

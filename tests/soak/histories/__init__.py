@@ -15,19 +15,16 @@ If a fault harms no application, or the logs cannot show it (docs/reference/audi
 one is tried. The results are compared with the history's *truth*: all logs, including the missing segments, and what
 the applications received.
 
-- violations.py: a finding names the fault's host, and its message or a range that holds it. No other host has a
-  violation, unless the fault is in a station's order, or a sender was told that the skipped message was delivered.
-- undecided.py: each undecided finding has a cause that the truth shows, such as a gap in the log of that host's
-  station.
-- deliveries.py: the delivery rows match what the applications acknowledged.
+With complete logs, the verdicts and the rows must be exact. With gaps, nothing wrong may be called checked, and nothing
+right a violation:
+
+- violations.py: a finding names the fault's host, and its message or a range that holds it. If the fault overlaps a gap,
+  the host may be undecided instead. No other host has a violation, unless the fault is in a station's order, or a
+  sender was told that the skipped message was delivered.
+- undecided.py: each undecided finding is about a gap, or about a host that is exposed to one.
+- deliveries.py: the delivery rows match what the applications acknowledged, or the report says that some may be lacking.
 
 Each exception to these rules has a name, and applies to one host or station on one night. At its end, a run prints how
-often it has used each, how many faults of each kind it has planted, and the share of the deliveries that were counted.
-
-In about one seed of 100, the rules demand more than the logs can show:
-
-- The night of a missing segment must name each host that received messages there, also one that
-  left no trace (docs/reference/audit.md#what-the-logs-cannot-show) in any other log.
-- If a lost station's last segment is missing, a later night must name a host that returns, although the night of the
-  loss has named it.
+often it has used each, how many faults of each kind it has planted, and the shares of the deliveries that were checked
+with complete logs and with gaps.
 """

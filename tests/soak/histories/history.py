@@ -84,12 +84,12 @@ def why_invisible(truth: Truth) -> str | None:
     """Return the reason for which no log can tell the planted fault from correct behaviour, if there is one."""
     if (harm := truth.harm) is None:
         return "it has harmed no application"
+    if harm.kind in IN_FRAMES:
+        return None if truth.count_of(harm.client, harm.place) else "no count covers it"
     if truth.acknowledgement(harm.client, harm.place) is None:
         return "its host has not acknowledged past it"
     if harm.kind == "skip" and truth.has_gap_notice(harm.client, harm.place[0]):
         return "it has only widened a notified gap"
-    if harm.kind in IN_FRAMES and truth.count_of(harm.client, harm.place) is None:
-        return "no count covers it"
     if harm.kind in AFTER_COUNT and not truth.is_in_journal(harm.client, harm.place):
         return "no journal covers it"
     if harm.kind == "swap" and _has_hidden_cause(truth, harm):
