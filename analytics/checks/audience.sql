@@ -71,10 +71,10 @@ dropped AS (
         AND (m.what = {{ LEFT }} OR k.host IS NULL OR (m.incarnation IN (0, k.incarnation) AND m.wall >= k.wall))
     GROUP BY m.host)
 SELECT 'undecided' AS severity, min_by(s.client, s.wall) AS client, 'went on after its expiry or departure' AS what
-FROM {{ ref('logged_sessions') }} s JOIN dropped d ON d.host = s.host AND s.last_wall > d.wall
+FROM {{ ref('logged_sessions') }} s JOIN dropped d
+    ON d.host = s.host AND s.last_wall > greatest(d.wall, {{ unaudited_from }})
 GROUP BY s.host
-HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0
-    AND bool_or(s.reported > 0 AND s.last_wall >= {{ unaudited_from }})
+HAVING min_by(if(s.gap AND s.wall > d.wall, 1, 0), s.wall) = 0 AND max(s.reported) > 0
 {% if any('carried_last_acks') %}
 UNION
 SELECT 'undecided', s.client, 'has a new device that began before what the old one had acknowledged'

@@ -74,7 +74,7 @@ def with_extents(workspace: Workspace, gaps: Sequence[Doubt], options: Options) 
     def widened(gap: Doubt) -> Doubt:
         extent = extents.get((gap.station, gap.restated_at)) or extents[gap.station, 0]
         until = max(gap.until, extent["last_unplaced"] - options.margin) if gap.affects_day else gap.until
-        last_unknown = max(min(gap.last_unknown, last_settled(gap)), extent["last_unknown"])
+        last_unknown = max(min(gap.last_unknown, last_settled(gap)) if gap.is_final else 0, extent["last_unknown"])
         return replace(gap, until=until, last_unknown=last_unknown)
 
     rows = workspace.fetch("gap_extents") if any(map(is_unmeasured, gaps)) else []

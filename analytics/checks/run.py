@@ -51,7 +51,7 @@ def run_all_checks(
 
     guarantees = (step for step in checks if step.file != EVIDENCE_FILE)
     found = run_checks(workspace, guarantees, roster.names, options.since)
-    found = [*downgraded(found, of_hosts, options), *unchecked_hosts(of_hosts, roster)]
+    found = [*downgraded(workspace, found, of_hosts, options), *unchecked_hosts(of_hosts, roster)]
     journals = completeness.journals(loaded.table(), roster.broken_journals, roster.names)
     findings = tables.findings([*key_findings, *loaded.findings, *about_logs, *journals, *found])
     folded = [finding for finding in found if FINGERPRINT in finding]

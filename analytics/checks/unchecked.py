@@ -27,6 +27,9 @@ RESTS_ON_ABSENCE = frozenset(
 SHORT_COUNTS = ("not_sent", "sent_other")
 """The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
 
+_OF_ONE_DELIVERY = ("not_sent", "claim_not_given")
+"""The findings that a gap explains only if it overlaps their own message."""
+
 _COPIED = ("station", "first_segment", "last_unknown", "restated_at")
 _SCHEMA = pa.schema(
     [(name, pa.int64()) for name in ("doubt", "client", "gap_start", "gap_end", *_COPIED)]
@@ -84,15 +87,21 @@ def unchecked_hosts(rows: Iterable[Row], roster: Roster) -> Iterator[Finding]:
         }
 
 
-def downgraded(findings: Iterable[Finding], rows: Iterable[Row], options: Options) -> Iterator[Finding]:
+def downgraded(
+    workspace: Workspace, findings: Sequence[Finding], rows: Iterable[Row], options: Options
+) -> Iterator[Finding]:
     """Yield the findings. One that a doubt may explain is undecided, or left out if both are of an earlier day."""
     by_client: dict[int | None, list[Row]] = defaultdict(list)
     for row in rows:
         by_client[row["client"]].append(row)
+    entries = workspace.fetch("overlapping_entries") if findings else []
+    last = {(row["doubt"], row["slot"]): row["n"] for row in entries}
     for finding in findings:
         if finding.get("severity") == EARLIER:
             continue
         causes = [row for row in by_client[finding.get("client")] if _may_explain(row, finding, options.margin)]
+        if finding["kind"] in _OF_ONE_DELIVERY and "n" in finding:
+            causes = [row for row in causes if finding["n"] <= last.get((row["doubt"], finding["slot"]), NEVER)]
         is_past = 0 < finding.get("wall", 0) < options.unaudited_from
         if not causes:
             yield finding

@@ -172,8 +172,7 @@ FROM {{ ref('clients_ahead') }}
 {% if not until and any('entries_missing_at_origin') %}
 UNION ALL
 SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
-    concat('it may have been at station ', l.station, ', whose log ends early'),
-    least(l.wall, {{ lookup('l.station', reach, 0) }}) - {{ margin }}, {{ NEVER }}, false, 0
+    concat('it may have been at station ', l.station, ', whose log ends early'), l.begins, {{ NEVER }}, false, 0
 FROM {{ ref('logged_sessions') }} s CROSS JOIN {{ ref('short_logs') }} l
 LEFT JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session
 LEFT JOIN {{ ref('order_ends') }} e ON e.station = l.station
@@ -181,7 +180,7 @@ LEFT JOIN {{ ref('resumptions') }} r ON r.client = s.client AND r.epoch = s.epoc
 LEFT JOIN {{ ref('gap_notices') }} n ON n.client = s.client AND n.place = s.epoch AND n.reason IS NULL
 LEFT JOIN (SELECT DISTINCT slot FROM {{ ref('entries') }} WHERE kind = {{ Kind.PROGRESS }} AND NOT has_origin) p
     ON p.slot = l.station
-WHERE n.client IS NOT NULL OR (o.session IS NOT NULL AND o.former IS NULL AND s.previous_epoch <> 0)
+WHERE n.client IS NOT NULL OR (o.session IS NOT NULL AND o.former IS NULL AND s.wall >= l.begins)
     OR (o.former = l.station AND (s.cursor > coalesce(e.highest, 0) OR p.slot IS NOT NULL
         OR {{ item('coalesce(r.given, s.base)', 'l.station') }} >= {{ n_of('l.message') }}))
 {% endif %}
@@ -201,6 +200,12 @@ GROUP BY client
 -- query listed_host_doubts if any('host_doubts')
 -- One row for each row of `host_doubts`, sorted for the report.
 SELECT * FROM {{ ref('host_doubts') }} ORDER BY client, NOT affects_day, witness, coalesce(doubt, -1)
+
+-- query overlapping_entries if any('host_doubts') and any('doubts')
+-- One row for each gap and origin, with the last entry that was sent before the next restatement.
+SELECT g.doubt, x.slot, max(if(x.sent_at <= g.restated, x.n, 0)) AS n
+FROM {{ ref('known_entries') }} x CROSS JOIN {{ ref('log_gaps') }} g
+GROUP BY g.doubt, x.slot
 
 -- view surely_pending
 -- One row for each client and each pending message that it certainly has not received: neither a gap nor a move around

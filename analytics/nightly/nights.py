@@ -159,7 +159,8 @@ def _check_far_enough(
     If a host has received settled messages that the state lacks, the night starts from an earlier state instead, as if
     the nights in between had waited for logs. The finding stands if the logs of those days are gone.
     """
-    report = _check_day(source, day, carried, margin, grace)
+    report, start = _check_day(source, day, carried, margin, grace), carried
+    counted = replace(carried.counted, until=0)  # its positions omit the settled sessions
     earlier, reported = carried, carried.reported
     for number in range(1, LOOK_BACK[-1] + 1):
         if not (earlier.day and _below_window(report)):
@@ -170,20 +171,20 @@ def _check_far_enough(
             break
         reported |= earlier.reported
         if number in LOOK_BACK or not earlier.day:
-            counted = replace(carried.counted, until=0)  # its positions omit the settled sessions
             held = replace(earlier, day=carried.day, reported=reported, counted=counted, discards=carried.discards)
             wider = _check_day(source, day, held, margin, grace)
-            if _below_window(wider) < _below_window(report) and _gaps(wider) <= _gaps(report):
-                report.workspace.close()
-                return wider, held
-            wider.workspace.close()
-    return report, carried
+            if not _gaps(wider) <= _gaps(report):
+                wider.workspace.close()
+                break
+            report.workspace.close()
+            report, start = wider, held
+    return report, start
 
 
-def _below_window(report: Report) -> set[str]:
-    """Return the hosts that may have received settled messages, unless those are in no log."""
-    hosts = {row["host"] for row in report.findings.to_pylist() if row["kind"] == BELOW_WINDOW}
-    return set() if any(doubt.last_unknown for doubt in report.doubts) else hosts
+def _below_window(report: Report) -> bool:
+    """Return whether a host may have received settled messages. No earlier night has those that are in no log."""
+    kinds = report.findings.column("kind").to_pylist()
+    return BELOW_WINDOW in kinds and not any(doubt.last_unknown for doubt in report.doubts)
 
 
 def _gaps(report: Report) -> set[tuple[int, int]]:

@@ -111,7 +111,15 @@ class Remedies:
     def _follows_from_gap(self, rows: Rows) -> bool:
         if rows[0]["severity"] != UNDECIDED or all(doubt.host for doubt in self._report.doubts):
             return False
-        kinds = {*RESTS_ON_ABSENCE, *SHORT_COUNTS, "evidence", "unverified", "sent_extra", "send_lost", "stamp_understated"}
+        kinds = {
+            *RESTS_ON_ABSENCE,
+            *SHORT_COUNTS,
+            "evidence",
+            "unverified",
+            "sent_extra",
+            "send_lost",
+            "stamp_understated",
+        }
         return rows[0]["kind"] in kinds
 
     def _stations(self, rows: Rows) -> str:
