@@ -145,7 +145,7 @@ class _Log:
         listed = [gap for gap in self.listed if gap.cause == LOG_LOST]
         declared = max(row["wall"] for row in self.roster.station_ends if row["slot"] == self.slot)
         was_complete = self.slot in self.options.before.ended and not listed and not self.options.ignored_later_subs
-        is_complete = not findings and (was_complete or any(file.closed > declared for file in self.files))
+        is_complete = not findings and (was_complete or any(file.closed >= declared for file in self.files))
         if is_complete or any(gap.is_final for gap in listed):
             return None
         first = self._first_segment(findings)

@@ -118,5 +118,6 @@ def _may_explain(doubt: Row, finding: Finding, margin: int) -> bool:
         kind == "missing" and cause not in (*OF_LOG_ENDS, "session_unknown")  # `unchecked_messages` decides
     ):
         return False
-    is_in_time = not is_dated or doubt["begins"] <= finding.get("wall", NEVER) <= doubt["ends"] + margin
+    wall = finding.get("wall", 0)
+    is_in_time = wall <= doubt["ends"] + margin and not (is_dated and 0 < wall < doubt["begins"])
     return is_in_time and kind in (*RESTS_ON_ABSENCE, *SHORT_COUNTS)

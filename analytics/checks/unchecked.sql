@@ -15,9 +15,10 @@ SELECT *, gap_start - {{ margin }} AS begins, least(gap_end, {{ NEVER - margin }
 FROM {{ ref('doubts') }} WHERE client IS NULL
 
 -- table exposed_clients if any('doubts')
--- One row for each client and each gap to which its host is exposed: it had a session at that station and had not left
--- when the gap began, or it began a session after that whose predecessor is in no log, or an earlier night has carried
--- the doubt. The host `was_present` if that session began before the gap ended.
+-- One row for each client and each gap to which its host is exposed. Since the gap began, the host has had a session at
+-- that station, was handed off to it, or has begun a session whose predecessor is in no log; or an earlier night has
+-- carried the doubt. It `was_present` if that began before the gap ended. A gap has no rows once it is older than all
+-- messages that the night has.
 WITH visits AS (
     SELECT s.host, s.station, s.wall AS arrived,
         coalesce(min(if(s.seen, s.wall, NULL)) OVER (
@@ -30,12 +31,16 @@ WITH visits AS (
     SEMI JOIN {{ ref('sessions_with_unknown_past') }} o ON o.session = s.session AND o.former IS NULL
     WHERE s.previous_epoch = 0 OR NOT s.follows_settled
     UNION ALL
+    SELECT c.host, h.successor, h.wall, h.wall
+    FROM {{ ref('handoffs') }} h JOIN {{ ref('clients') }} c ON c.client = h.client
+    UNION ALL
     SELECT c.host, d.station, {{ NEVER }}, d.gap_end
     FROM {{ ref('doubts') }} d JOIN {{ ref('clients') }} c ON c.client = d.client)
 SELECT c.client, g.doubt, g.begins, g.horizon, g.restated, bool_or(v.arrived <= g.horizon) AS was_present
 FROM visits v
 JOIN {{ ref('log_gaps') }} g ON coalesce(v.station = g.station, true) AND v.departed >= g.begins
 JOIN {{ ref('clients') }} c ON c.host = v.host
+WHERE g.affects_day OR g.restated >= least({{ unaudited_from }}, (SELECT min(sent_at) FROM {{ ref('known_entries') }}))
 GROUP BY c.client, g.doubt, g.begins, g.horizon, g.restated
 
 -- table unchecked_messages if any('exposed_clients')
@@ -70,6 +75,7 @@ progress AS (
         max(if(p.wall < e.begins, p.n, 0)) AS before_gap,
         max(if(p.wall < {{ unaudited_from - margin }}, p.n, 0)) AS before_day
     FROM {{ ref('exposed_clients') }} e JOIN proofs p ON p.client = e.client
+    SEMI JOIN unproved u ON u.client = e.client
     GROUP BY e.client, e.doubt, e.restated, p.slot)
 SELECT u.client, u.message, max(e.doubt) AS doubt, bool_and(x.n > coalesce(p.passed, 0)) AS is_pending,
     bool_or(x.n <= coalesce(p.passed, 0)) AND bool_and(x.n > coalesce(p.before_day, 0)) AS is_new
@@ -99,7 +105,7 @@ FROM {{ ref('ack_events') }} a
 JOIN {{ ref('clients') }} c ON c.host = a.host AND c.incarnation = a.incarnation
 ANTI JOIN {{ ref('logged_sessions') }} s ON s.client = c.client AND s.epoch = a.epoch
 LEFT JOIN oldest o ON o.client = c.client
-WHERE a.epoch > coalesce(o.epoch, 0)
+WHERE a.epoch > coalesce(o.epoch, 0) AND a.epoch <> {{ UNKNOWN_EPOCH }}
 GROUP BY c.client, a.epoch, a.station
 
 -- table host_doubts if any('doubts') or (not until and any('entries_missing_at_origin')) or any('clients_ahead') or any('unknown_sessions') or any('forgotten_clients')

@@ -115,10 +115,7 @@ JOIN {{ ref('log_gaps') }} g ON r.sent_at <= greatest(g.horizon, g.restated_at +
 UNION ALL
 {{ evidence('x.id', hidden_from='0') }}
 FROM {{ ref('known_entries') }} x
-SEMI JOIN (
-    SELECT message FROM {{ ref('undelivered') }} WHERE outcome = 'unverified'
-    {% if any('exposed_clients') %}UNION ALL SELECT message FROM {{ ref('unchecked_messages') }}{% endif %}) u
-    ON u.message = x.message
+SEMI JOIN {{ ref('undelivered') }} u ON u.message = x.message AND u.outcome = 'unverified'
 WHERE x.kind = {{ Kind.MAIL }}
 {% endif %}
 {% if any('host_doubts') %}

@@ -5,27 +5,34 @@
 -- A delivery is counted if the two agree, and is otherwise inferred.
 
 -- view ended_sessions
--- One row for each `unacked` event that is new or carried, with how far its session is `acked` by all evidence.
+-- One row for each session with an `unacked` event, with how far it is `acked` by all evidence. The carried event has a
+-- higher `cursor` than the one that is read again.
 SELECT s.client, s.acked, s.reported, s.left_at, u.*
-FROM {{ ref('unacked_events') }} u
+FROM (
+    SELECT *, row_number() OVER (PARTITION BY host, incarnation, epoch, station ORDER BY cursor DESC, seg DESC) AS turn
+    FROM {{ ref('unacked_events') }}) u
 JOIN {{ ref('clients') }} c ON c.host = u.host AND c.incarnation = u.incarnation
 JOIN {{ ref('sessions') }} s ON s.client = c.client AND s.epoch = u.epoch AND s.station = u.station
-WHERE u.wall >= {{ unaudited_from }} OR u.seg = 0
+WHERE u.turn = 1
 
 -- table final_stretches if any('unacked_events')
 -- One row for each ended session of which a later HELLO or resume token reports further positions. They form a stretch,
--- whose `wall` is the time of the last evidence for it. The frames beyond it may never have arrived, and are ignored.
+-- which belongs to the day of the last evidence for it (`wall`). The frames beyond it may never have arrived.
 WITH reached AS (
     SELECT u.client, u.epoch, u.station, u.cursor AS low, least(u.last, u.acked) AS high, u.last, u.entries,
-        greatest(u.wall, u.left_at, a.wall, {{ unaudited_from }}) AS wall, u.seg, u.off
+        greatest(u.wall, u.left_at, a.wall, if(u.acked > u.reported, min(n.wall), 0)) AS wall, u.seg, u.off
     FROM {{ ref('ended_sessions') }} u
     LEFT JOIN {{ ref('acks') }} a ON a.client = u.client AND a.epoch = u.epoch AND a.cursor = u.reported
-    WHERE u.cursor < least(u.last, u.acked))
+    LEFT JOIN {{ ref('acks') }} n ON n.client = u.client AND n.epoch > u.epoch AND n.cursor <= 0
+    WHERE u.cursor < least(u.last, u.acked)
+    GROUP BY u.client, u.epoch, u.station, u.cursor, u.last, u.acked, u.reported, u.entries, u.wall, u.left_at, a.wall,
+        u.seg, u.off)
 SELECT client, epoch, station, low, high, count(term) AS count,
     CAST(coalesce(sum(term), 0) % {{ DIGEST_MODULUS }} AS BIGINT) AS digest, wall, seg, off
 FROM reached LEFT JOIN (
     SELECT client, epoch, seg, off, pair_value AS term FROM {{ pairs('reached', 'entries') }} p
     WHERE last - pair_slot BETWEEN low + 1 AND high) terms USING (client, epoch, seg, off)
+WHERE wall >= {{ unaudited_from }}
 GROUP BY client, epoch, station, low, high, wall, seg, off
 
 -- view stretches

@@ -183,8 +183,9 @@ def _check_far_enough(
 
 def _below_window(report: Report) -> bool:
     """Return whether a host may have received settled messages. No earlier night has those that are in no log."""
-    kinds = report.findings.column("kind").to_pylist()
-    return BELOW_WINDOW in kinds and not any(doubt.last_unknown for doubt in report.doubts)
+    hidden = {doubt.host for doubt in report.doubts if doubt.cause == BELOW_WINDOW and doubt.last_unknown}
+    found = (row for row in report.findings.to_pylist() if row["kind"] == BELOW_WINDOW)
+    return any(report.roster.clients[row["client"]][0] not in hidden for row in found)
 
 
 def _gaps(report: Report) -> set[tuple[int, int]]:

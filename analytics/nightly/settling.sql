@@ -361,7 +361,7 @@ FROM {{ ref('acks') }} a
 LEFT JOIN (SELECT DISTINCT client, epoch FROM {{ ref('kept_sessions') }}) k ON k.client = a.client AND k.epoch = a.epoch
 LEFT JOIN (SELECT client, max(epoch) AS epoch FROM {{ ref('kept_sessions') }} GROUP BY client) latest
     ON latest.client = a.client
-WHERE k.client IS NOT NULL OR a.epoch > coalesce(latest.epoch, 0)
+WHERE k.client IS NOT NULL OR (a.epoch > coalesce(latest.epoch, 0) AND a.epoch <> {{ UNKNOWN_EPOCH }})
 GROUP BY a.client, a.epoch
 UNION ALL
 SELECT station, wall, client, epoch, opening

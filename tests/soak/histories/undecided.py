@@ -48,7 +48,7 @@ class _Night:
     def causes_for_host(self, row: Finding) -> Iterator[str]:
         host, harm = row["number"], self.truth.harm
         for gap in self.truth.gaps:
-            if gap.begin - MARGIN < self.until and self._is_exposed(host, gap):
+            if gap.begin < self.until and self._is_exposed(host, gap):
                 if self._is_open(gap):
                     yield "the host is exposed to a gap of that day"
                 if self._catches_up(host, gap):

@@ -100,7 +100,7 @@ def test_the_report_leads_with_the_damaged_file_and_its_remedy(logs: Path, capsy
     (logs / "s1-1.rclog").write_bytes(data)
     assert audit(logs, "--date", DAY) == 4
     headline, remedy = capsys.readouterr().out.splitlines()[:2]
-    assert "s1-1.rclog, segment 1 of station s1, was changed or damaged" in headline
+    assert "s1-1.rclog (block at byte " in headline and "segment 1 of station s1, was changed or damaged" in headline
     assert "mss-station logs upload --repair" in remedy
     causes, consequences = (
         (logs.parent / "out" / DAY / "report.html").read_text().split('<details class="consequences">')

@@ -9,12 +9,13 @@ from roamcast.middleware.model.delivery_log import NO_COUNT, UNACKED, entry_hash
 from roamcast.middleware.model.host_frames import Msg
 from roamcast.middleware.model.sent_entries import SentEntries, record_frame
 from roamcast.middleware.model.settings import SECOND
-from tests.unit.analytics.logged_group import LoggedGroup
+from tests.unit.analytics.logged_group import LoggedGroup, daily_segments
+from tests.unit.analytics.night_series import nights, violations, without
 
 
-def unacknowledged(monkeypatch, omitted=None, received=3):
+def unacknowledged(monkeypatch, omitted=None, received=3, net=None):
     """Send a host five messages, of which it receives the first few and acknowledges none."""
-    net = LoggedGroup(1, 2, 3)
+    net = net or LoggedGroup(1, 2, 3)
     a, w = net.attach(a=1, w=2)
     a.acknowledges = False
     emit = Downlink._emit
@@ -92,6 +93,24 @@ def test_an_omission_from_frames_that_never_arrived_is_no_finding(monkeypatch, r
     net.next_day()
     assert a.got == ["m0", "m1", "m2", "m3", "m4"]
     assert net.audited() == [([], {})] * (len(net.midnights) + 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("day", [0, 2], ids=["before the wait", "during the wait"])
+def test_an_omission_is_reported_once_while_the_audit_waits_for_another_log(monkeypatch, day) -> None:
+    net = LoggedGroup(1, 2, 3, 4)
+    for _ in range(day):
+        net.next_day()
+    _, a = unacknowledged(monkeypatch, omitted=1, net=net)
+    a.suspend()
+    while len(net.midnights) < 3:
+        net.next_day()
+    return_at(net, a, 3)
+    net.next_day()
+    net.run(3 * SECOND)
+    audited = nights(without(daily_segments(net.logs, net.midnights), (4, 2)), range(5))
+    assert audited[-1].state.provisional
+    assert [[kind for kind, *_ in violations(night)] for night in audited] == [[], [], [], ["not_sent"], []]
 
 
 def test_a_session_whose_frames_are_all_acknowledged_logs_nothing_more(monkeypatch) -> None:

@@ -165,8 +165,10 @@ def test_a_repetition_by_a_forgotten_host_is_not_clean(forgetful: CarriedState, 
     world.traffic(A, B)
     world.next_day()
     active, quiet = nights(world.uploaded(), [2, 3], forgetful)
-    assert active.report.verdict == "undecided"
-    assert [kind for kind, _, _ in found(active)] == ["forgotten_host"]
+    if repeats == "a send":
+        assert (active.report.verdict, [kind for kind, _, _ in found(active)]) == ("undecided", ["forgotten_host"])
+    else:  # the night has read the old logs again
+        assert (active.report.verdict, {each[:2] for each in found(active)}) == ("violated", {("duplicate", "cid")})
     assert found(quiet) == []
     assert not has_cid(quiet.state)
     assert audit(world.uploaded()).verdict == "violated"

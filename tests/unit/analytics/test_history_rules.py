@@ -25,11 +25,11 @@ STATIONS = {A: 1, B: 2, C: 1}
 
 
 def correct(has_gap: bool = False, fault: str = "") -> Audits:
-    """Return three clean days, on each of which every host receives one broadcast.
+    """Return four clean days, on each of which every host receives one broadcast.
 
     The gap is in the log of station 1, and the fault harms ann. Both are on the second day.
     """
-    truth, nights = Truth(0, [day_of(NOON + day * DAY) for day in range(3)], [], []), []
+    truth, nights = Truth(0, [day_of(NOON + day * DAY) for day in range(4)], [], []), []
     for n, day in enumerate(truth.days, 1):
         wall = NOON + (n - 1) * DAY
         order = [n, 2, n, Kind.BROADCAST, B, 1, n, wall, 1, 0, 0, 40, []]
@@ -42,10 +42,10 @@ def correct(has_gap: bool = False, fault: str = "") -> Audits:
         truth.files.append(File({"slot": 1, "opened": wall // DAY * DAY}, [], is_missing=has_gap and n == 2))
         truth.files += [File({"slot": slot, "opened": wall}, rows) for slot, rows in logs.items()]
         rows = [Row((host, 1), (2, n), wall, is_expired=False) for host in STATIONS]
-        nights.append(Result(day, CLEAN, [], rows, Counter(), CarriedState()))
+        nights.append(Result(day, CLEAN, [], rows, Counter(), CarriedState(), has_gap=False, unchecked=0))
     truth.harm = Harm(fault, (A, 1), (2, 2), (1, 2)) if fault else None
     rows = [row for night in nights for row in night.rows]
-    return Audits(truth, nights, Result(WHOLE, CLEAN, [], rows, Counter(), CarriedState()))
+    return Audits(truth, nights, Result(WHOLE, CLEAN, [], rows, Counter(), CarriedState(), has_gap=False, unchecked=0))
 
 
 def report(audits: Audits, night: int, severity: str, kind: str, host: int, **columns: Any) -> Audits:
@@ -72,7 +72,7 @@ def test_a_verdict_needs_a_finding() -> None:
     assert failures(audits) == {"wrong verdict"}
 
 
-@pytest.mark.parametrize(("has_gap", "night", "host"), [(False, 1, A), (True, 0, A), (True, 2, A), (True, 1, B)])
+@pytest.mark.parametrize(("has_gap", "night", "host"), [(False, 1, A), (True, 0, A), (True, 3, A), (True, 1, B)])
 def test_an_undecided_host_needs_a_cause_of_its_own_on_that_night(has_gap: bool, night: int, host: int) -> None:
     assert failures(report(correct(has_gap), night, UNDECIDED, "evidence", host)) == {"undecided"}
 
@@ -86,7 +86,7 @@ def test_an_exception_counts_once_per_host_and_run() -> None:
     audits = correct(has_gap=True)
     for host in (A, A, C):
         report(audits, 1, UNDECIDED, "evidence", host)
-    assert Outcome().judge(audits).tally == {"excused: undecided, the host was at a station whose log has a gap": 4}
+    assert Outcome().judge(audits).tally == {"excused: undecided, the host is exposed to a gap of that day": 4}
 
 
 @pytest.mark.parametrize(("night", "host", "is_excused"), [(1, A, True), (0, A, False), (2, A, False), (1, C, False)])
@@ -94,6 +94,20 @@ def test_a_doubt_excuses_only_the_rows_of_its_host_and_night(night: int, host: i
     audits = report(correct(has_gap=True), 1, UNDECIDED, "evidence", A)
     audits.nights[night].rows = [row for row in audits.nights[night].rows if row.client[0] != host]
     assert failures(audits) == (set() if is_excused else {"delivery without a row", "row only in one run"})
+
+
+@pytest.mark.parametrize(("has_gap", "night", "is_excused"), [(True, 1, True), (True, 2, False), (False, 1, False)])
+def test_a_night_may_leave_a_host_unnamed_only_for_what_overlaps_a_gap(has_gap, night, is_excused) -> None:
+    audits = correct(has_gap)
+    audits.nights[night].has_gap = audits.whole.has_gap = True
+    audits.whole.rows.remove(audits.nights[night].rows.pop())
+    assert failures(audits) == (set() if is_excused else {"delivery without a row"})
+
+
+def test_a_fault_after_the_next_restatement_must_be_a_violation() -> None:
+    audits = report(correct(has_gap=True), 2, UNDECIDED, "evidence", A)
+    audits.truth.harm = Harm("skip", (A, 1), (2, 3), (1, 3))
+    assert "missed fault" in failures(audits)
 
 
 def test_a_doubled_row_fails() -> None:

@@ -9,10 +9,11 @@ from roamcast.analytics.nightly.nights import Night
 from roamcast.middleware.model.delivery_log import BEFORE
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import INCARNATION, A, B, C, of_severity, resume
-from tests.unit.analytics.auditing import audit
+from tests.unit.analytics.auditing import audit, run_night
 from tests.unit.analytics.counting_world import CountingWorld
-from tests.unit.analytics.night_series import found, nights, summary_of, violations, without
+from tests.unit.analytics.night_series import day, delivered, found, nights, summary_of, violations, without
 from tests.unit.analytics.restating_world import RestatingWorld
+from tests.unit.analytics.topic_world import reinstall
 
 pytestmark = pytest.mark.usefixtures("without_charts")
 
@@ -138,6 +139,27 @@ def test_a_loss_excuses_no_message_that_was_sent_after_the_next_restatement() ->
     *_, night = after_the_loss(world, days=4)
     assert violations(night) == {("missing", "bob", message)}
     assert [kind for kind, *_ in found(night)].count("unverified") == 1
+
+
+@pytest.mark.long
+def test_a_late_start_of_the_audit_leaves_no_doubt_about_hosts_that_have_caught_up(monkeypatch) -> None:
+    world = RestatingWorld()
+    for _ in range(3):
+        world.traffic(A, B, C)
+        world.next_day()
+    floor = world.received_vector(B)
+    world.send(C, to=B)
+    world.replicate()
+    world.ack(B)
+    world.now += DAY
+    reinstall(world, monkeypatch, floor)
+    world.ack(B)
+    segments = without(world.days(5), (1, 1), (2, 1))
+    *earlier, before = nights(segments, (1, 2, 3))
+    states = {day(3): earlier[-1].state, day(2): earlier[0].state}
+    repeating = run_night(segments, day(4), before.state, state_before=states.get)
+    assert [doubt for doubt in before.report.doubts if doubt.host] == []
+    assert (found(repeating), delivered(repeating)) == ([], 1)
 
 
 @pytest.mark.parametrize("report", ["within the log", "by its position", "by its token"])
