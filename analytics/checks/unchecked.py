@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import pyarrow as pa
@@ -27,8 +27,8 @@ RESTS_ON_ABSENCE = frozenset(
 SHORT_COUNTS = ("not_sent", "sent_other")
 """The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
 
-_OF_ONE_DELIVERY = ("not_sent", "claim_not_given")
-"""The findings that a gap explains only if it overlaps their own message."""
+_OF_ONE_DELIVERY = ("not_sent", "claim_not_given", "not_subscribed", "base_unearned")
+"""The findings that a gap explains exactly if it overlaps their own message."""
 
 _COPIED = ("station", "first_segment", "last_unknown", "restated_at")
 _SCHEMA = pa.schema(
@@ -99,9 +99,8 @@ def downgraded(
     for finding in findings:
         if finding.get("severity") == EARLIER:
             continue
-        causes = [row for row in by_client[finding.get("client")] if _may_explain(row, finding, options.margin)]
-        if finding["kind"] in _OF_ONE_DELIVERY and "n" in finding:
-            causes = [row for row in causes if finding["n"] <= last.get((row["doubt"], finding["slot"]), NEVER)]
+        own = by_client[finding.get("client")]
+        causes = [row for row in own if _may_explain(row, finding, last, options.margin)]
         is_past = 0 < finding.get("wall", 0) < options.unaudited_from
         if not causes:
             yield finding
@@ -109,7 +108,8 @@ def downgraded(
             yield finding | {"severity": UNDECIDED}
 
 
-def _may_explain(doubt: Row, finding: Finding, margin: int) -> bool:
+def _may_explain(doubt: Row, finding: Finding, last: Mapping[tuple[int, int], int], margin: int) -> bool:
+    """`last` has the last overlapping entry of each gap and origin."""
     kind, cause = finding["kind"], doubt["cause"]
     is_dated = bool(finding.get("station")) or kind == "causal"  # otherwise it has only the time of its message
     if cause == "journal_ahead":  # just before midnight, it concerns only the journal's last moments
@@ -119,5 +119,8 @@ def _may_explain(doubt: Row, finding: Finding, margin: int) -> bool:
     ):
         return False
     wall = finding.get("wall", 0)
-    is_in_time = wall <= doubt["ends"] + margin and not (is_dated and 0 < wall < doubt["begins"])
-    return is_in_time and kind in (*RESTS_ON_ABSENCE, *SHORT_COUNTS)
+    if kind not in (*RESTS_ON_ABSENCE, *SHORT_COUNTS) or (is_dated and 0 < wall < doubt["begins"]):
+        return False
+    if kind in _OF_ONE_DELIVERY and (key := (doubt["doubt"], finding.get("slot", 0))) in last:
+        return bool(finding["n"] <= last[key])
+    return bool(wall <= doubt["ends"] + margin)

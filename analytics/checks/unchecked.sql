@@ -131,7 +131,7 @@ UNION ALL
 SELECT e.client, e.doubt, g.station, g.cause,
     concat('it may have been at station ', g.station,
         if(g.cause = 'log_lost', ', which was lost', ', whose log is incomplete')),
-    e.begins, if(m.has_pending, {{ NEVER }}, greatest(e.restated, c.last, if(m.passed > 0, a.first_of_day, 0))),
+    e.begins, if(m.has_pending, {{ NEVER }}, greatest(e.restated, c.last)),
     coalesce((e.was_present AND g.affects_day) OR m.passed > 0 OR c.last_unchecked >= {{ unaudited_from }}
         OR (m.has_pending AND a.last_before <= g.gap_end), false),
     coalesce(m.passed, 0)
@@ -142,9 +142,8 @@ LEFT JOIN (
 LEFT JOIN (
     SELECT client, doubt, max(wall) AS last, max(if(is_unchecked, wall, NULL)) AS last_unchecked
     FROM {{ ref('overlapping_claims') }} GROUP BY client, doubt) c ON c.client = e.client AND c.doubt = e.doubt
-LEFT JOIN (
-    SELECT client, max(first_of_day) AS first_of_day, min(last_before) AS last_before FROM advances
-    WHERE first_of_day IS NOT NULL GROUP BY client) a ON a.client = e.client
+LEFT JOIN (SELECT client, min(last_before) AS last_before FROM advances WHERE first_of_day IS NOT NULL GROUP BY client) a
+    ON a.client = e.client
 SEMI JOIN {{ ref('incarnations') }} i ON i.client = e.client
 WHERE e.was_present OR e.restated >= {{ unaudited_from }} OR m.has_pending OR m.passed > 0 OR c.last IS NOT NULL
 {% endif %}

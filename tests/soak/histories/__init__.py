@@ -18,11 +18,11 @@ the applications received.
 With complete logs, the verdicts and the rows must be exact. With gaps, nothing wrong may be called checked, and nothing
 right a violation:
 
-- violations.py: a finding names the fault's host, and its message or a range that holds it. If the fault overlaps a gap,
-  the host may be undecided instead. No other host has a violation, unless the fault is in a station's order, or a
+- violations.py: a finding names the fault's host, and its message or a range that holds it. If the fault overlaps a
+  gap, the host may be undecided instead. No other host has a violation, unless the fault is in a station's order, or a
   sender was told that the skipped message was delivered.
 - undecided.py: each undecided finding is about a gap, or about a host that is exposed to one.
-- deliveries.py: the delivery rows match what the applications acknowledged, or the report says that some may be lacking.
+- deliveries.py: the delivery rows match what the applications acknowledged, or the report says that some are lacking.
 
 Each exception to these rules has a name, and applies to one host or station on one night. At its end, a run prints how
 often it has used each, how many faults of each kind it has planted, and the shares of the deliveries that were checked
