@@ -314,7 +314,7 @@ WITH passed AS (
         if(d.client IS NULL, u.outcome, 'unverified') AS outcome
     FROM {{ ref('undelivered') }} u
     LEFT JOIN {{ ref('unchecked_messages') }} d ON d.client = u.client AND d.message = u.message
-    WHERE u.outcome IN ('missing', 'unverified') AND coalesce(d.is_new, true)
+    WHERE u.outcome IN ('missing', 'unverified') AND coalesce(d.is_new OR d.is_pending, true)
 {% else %}
     SELECT * FROM {{ ref('undelivered') }} WHERE outcome IN ('missing', 'unverified')
 {% endif %}),

@@ -69,7 +69,7 @@ proofs AS (
         ON a.client = b.client AND a.epoch = b.epoch
     WHERE b.seen
     UNION ALL
-    SELECT client, {{ slot_of('id') }}, {{ n_of('id') }}, wall FROM {{ ref('deliveries') }} WHERE acked),
+    SELECT client, {{ slot_of('id') }}, {{ n_of('id') }}, wall FROM {{ ref('claims') }} WHERE acked),
 progress AS (
     SELECT e.client, e.doubt, e.restated, p.slot, max(p.n) AS passed,
         max(if(p.wall < e.begins, p.n, 0)) AS before_gap,
@@ -108,7 +108,7 @@ LEFT JOIN oldest o ON o.client = c.client
 WHERE a.epoch > coalesce(o.epoch, 0) AND a.epoch <> {{ UNKNOWN_EPOCH }}
 GROUP BY c.client, a.epoch, a.station
 
--- table host_doubts if any('doubts') or (not until and any('entries_missing_at_origin')) or any('clients_ahead') or any('unknown_sessions') or any('forgotten_clients')
+-- table host_doubts if any('doubts') or any('entries_missing_at_origin') or any('clients_ahead') or any('unknown_sessions') or any('forgotten_clients')
 -- One row for each client and each reason to doubt that the logs show its whole history from `begins` to `ends`. It
 -- makes this night undecided if it `affects_day`. `doubt` is the row of `doubts` from which it follows, if any.
 -- `deliveries` counts the messages that the host may have received unseen.
@@ -174,7 +174,7 @@ UNION ALL
 SELECT client, NULL, 0, 'journal_ahead', 'its journal is ahead of the logs', 0, {{ NEVER }}, wall < {{ margin_start }}, 0
 FROM {{ ref('clients_ahead') }}
 {% endif %}
-{% if not until and any('entries_missing_at_origin') %}
+{% if any('entries_missing_at_origin') %}
 UNION ALL
 SELECT DISTINCT s.client, NULL, l.station, 'origin_log_missing',
     concat('it may have been at station ', l.station, ', whose log ends early'), l.begins, {{ NEVER }}, false, 0

@@ -171,7 +171,8 @@ def _check_far_enough(
             break
         reported |= earlier.reported
         if number in LOOK_BACK or not earlier.day:
-            held = replace(earlier, day=carried.day, reported=reported, counted=counted, discards=carried.discards)
+            kept = {name: getattr(carried, name) for name in ("day", "held_since", "doubts", "discards")}
+            held = replace(earlier, reported=reported, counted=counted, **kept)
             wider = _check_day(source, day, held, margin, grace)
             if not _gaps(wider) <= _gaps(report):
                 wider.workspace.close()
@@ -188,8 +189,8 @@ def _below_window(report: Report) -> bool:
     return any(report.roster.clients[row["client"]][0] not in hidden for row in found)
 
 
-def _gaps(report: Report) -> set[tuple[int, int]]:
-    return {(gap.station, gap.first_segment) for gap in report.doubts if not gap.host}
+def _gaps(report: Report) -> set[tuple[int, int, bool]]:
+    return {(gap.station, gap.first_segment, gap.affects_day) for gap in report.doubts if not gap.host}
 
 
 def _check_day(source: Source, day: str, carried: CarriedState, margin: int, grace: int) -> Report:

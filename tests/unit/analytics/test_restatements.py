@@ -206,7 +206,7 @@ def test_a_repair_that_wrongly_ends_a_membership_hides_no_loss(what: int) -> Non
     world.next_day()
     world.skip(C, 1)
     found = of_severity(world.nights(1)[-1].report, "violation", "undecided")
-    assert [(row["kind"], row["host"]) for row in found] == [("below_window", "cid")]
+    assert {(row["kind"], row["host"]) for row in found} == {("below_window", "cid")}
 
 
 def test_an_unfinished_restatement_repairs_nothing() -> None:
@@ -277,5 +277,6 @@ def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synthetic_logs.write(synthetic_logs.Shape(20, stations=1, hosts=2, moves=0, days=1), tmp_path)
-    monkeypatch.setattr(contents, "EVENTS", EVENTS.keys() - {"restating"})
+    monkeypatch.setattr(contents, "EVENTS", {name: columns for name, columns in EVENTS.items() if name != "restating"})
+    monkeypatch.setattr(contents.Segment, "departure", lambda _: "")  # as for a later release
     assert run_night(tmp_path, synthetic_logs.FIRST_DAY, CarriedState()).state.read_from == {(1, 1): 24}

@@ -212,16 +212,16 @@ def test_a_shortfall_that_a_missing_segment_may_explain_is_no_reason_to_resend()
 
 
 @pytest.mark.long
-def test_the_settled_messages_that_a_new_device_gets_again_are_no_finding_of_their_own(monkeypatch) -> None:
+def test_the_settled_messages_that_a_new_device_gets_again_are_no_surplus(monkeypatch) -> None:
     world = CountingWorld()
     floor = list(world.vector[2])
     world.traffic(A, B, C)
     world.next_day()
     reinstall(world, monkeypatch, floor)
     world.traffic(B)
-    assert found(world.nights()[1]) == [("below_window", "bob", (0, 0))]
+    assert found(world.nights()[1]) == []
 
     world.now += HOUR
     world.traffic()
     world.ack(B, lambda entries: [*entries, *entries])
-    assert {kind for kind, _, _ in found(world.nights()[1])} == {"below_window", "sent_extra"}
+    assert {kind for kind, _, _ in found(world.nights()[1])} == {"sent_extra"}
