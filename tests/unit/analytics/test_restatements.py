@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.analytics.ingest import reading
 from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
@@ -277,6 +278,7 @@ def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synthetic_logs.write(synthetic_logs.Shape(20, stations=1, hosts=2, moves=0, days=1), tmp_path)
-    monkeypatch.setattr(contents, "EVENTS", {name: columns for name, columns in EVENTS.items() if name != "restating"})
+    for module in (contents, reading):
+        monkeypatch.setattr(module, "EVENTS", {name: each for name, each in EVENTS.items() if name != "restating"})
     monkeypatch.setattr(contents.Segment, "departure", lambda _: "")  # as for a later release
     assert run_night(tmp_path, synthetic_logs.FIRST_DAY, CarriedState()).state.read_from == {(1, 1): 24}

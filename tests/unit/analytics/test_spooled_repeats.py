@@ -24,9 +24,9 @@ def test_a_spool_must_not_repeat_an_acknowledged_message(readers: tuple[int, ...
     assert found(night) == [(kind, "ann", message) for kind in expected]
 
 
-@pytest.mark.long("1-violated")
-@pytest.mark.parametrize(("again", "verdict"), [(1, "violated"), (0, "undecided")])
-def test_a_reported_repeat_hides_none_of_the_next_day(again: int, verdict: str) -> None:
+@pytest.mark.long("1")
+@pytest.mark.parametrize("again", [1, 0])
+def test_a_reported_repeat_hides_none_of_the_next_day(again: int) -> None:
     world = RestatingWorld((A, B))
     messages = [world.send(B), world.send(B)]
     world.replicate()
@@ -37,4 +37,4 @@ def test_a_reported_repeat_hides_none_of_the_next_day(again: int, verdict: str) 
         world.attach(A, 2)
         world.change(2, "session", {"host": A, "e": epoch}, at=-2, spool=list(message), base=list(world.vector[2]))
     world.next_day()
-    assert [night.report.verdict for night in world.nights()] == ["clean", "violated", verdict, "clean"]
+    assert [night.report.verdict for night in world.nights()] == ["clean", "violated", "violated", "clean"]
