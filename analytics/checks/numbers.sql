@@ -14,11 +14,14 @@ WHERE NOT s.is_resent
 -- says station {station} delivered {message}, although an earlier night has settled number {number} of host {host}
 -- Finds an entry that a station did not suppress, although an earlier night has settled its sequence number. Every
 -- station had ordered the settled entry before this day began, so it must suppress the new one. The exception is an
--- entry from a gap, which a station that joins may be the first to log.
+-- entry from a gap, which a station that joins may be the first to log. The finding is undecided until the station has
+-- restated after a gap of its own, because the night that gave up on its log did not wait for it to order anything.
 -- Example: Monday's night settles ada's number 4. She resends it on Tuesday, and station 2 does not mark it as a
 -- duplicate.
-SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall
+SELECT x.client, x.number, x.id AS message, min(p.station) AS station, min(p.placed_at) AS wall,
+    if(bool_or(g.station IS NULL), 'violation', 'undecided') AS severity
 FROM {{ ref('entries') }} x JOIN {{ ref('placements') }} p ON p.id = x.id
+LEFT JOIN {{ ref('log_gaps') }} g ON g.station = p.station AND g.is_final AND x.sent_at <= g.restated
 ANTI JOIN {{ ref('suppressed') }} d ON d.station = p.station AND d.id = p.id
 WHERE x.has_old_number AND x.wall >= {{ since }} AND p.placed_at >= {{ since }}
     AND (x.has_origin OR NOT {{ in_gap('x.slot', 'x.sent_at') }})

@@ -33,7 +33,7 @@ _OF_ONE_DELIVERY = ("not_sent", "claim_not_given", "not_subscribed", "base_unear
 _COPIED = ("station", "first_segment", "last_unknown", "restated_at")
 _SCHEMA = pa.schema(
     [(name, pa.int64()) for name in ("doubt", "client", "gap_start", "gap_end", *_COPIED)]
-    + [("cause", pa.string()), ("affects_day", pa.bool_())]
+    + [("cause", pa.string()), ("affects_day", pa.bool_()), ("is_final", pa.bool_())]
 )
 
 
@@ -47,7 +47,7 @@ def with_host_doubts(
         (file.station, file.header["seq"] + 1): file.closed for file in files if file.station and file.status == OK
     }
     listed = (
-        {name: getattr(doubt, name) for name in (*_COPIED, "cause", "affects_day")}
+        {name: getattr(doubt, name) for name in (*_COPIED, "cause", "affects_day", "is_final")}
         | {
             "doubt": number,
             "client": clients.get((doubt.host, doubt.incarnation)),
