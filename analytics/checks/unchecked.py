@@ -123,4 +123,5 @@ def _may_explain(doubt: Row, finding: Finding, last: Mapping[tuple[int, int], in
         return False
     if kind in _OF_ONE_DELIVERY and (key := (doubt["doubt"], finding.get("slot", 0))) in last:
         return bool(finding["n"] <= last[key])
-    return bool(wall <= doubt["ends"] + margin)
+    is_notice_of_gap = kind == "gap_unexplained" and doubt["deliveries"]  # it skips messages that overlap the gap
+    return bool(is_notice_of_gap or wall <= doubt["ends"] + margin)

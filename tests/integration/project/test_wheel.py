@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[3]
 FOLDERS = ("analytics", "mh_agent", "middleware", "mss_station", "transport")
 OTHER_AGENTS = (ROOT / "mh_agent/typescript", ROOT / "mh_agent/kotlin")
 """An npm package of its own."""
+LAUNCHER = "analytics/engines/spark/launcher/bin/java"
 DATA = (".cddl", ".css", ".html", ".js", ".sql", "py.typed")
 BACKEND = ("mss_station/backend/", "mss_station/doctor/database.py")
 """The modules that need the extra `backend`."""
@@ -118,7 +119,12 @@ def our_files() -> set[str]:
 
 def test_holds_every_file_of_the_folders_and_no_other(contents):
     packed = {name for name in contents if not name.split("/")[0].endswith(".dist-info")}
-    assert packed == {f"roamcast/{name}" for name in (*our_files(), "__init__.py", "py.typed")}
+    assert packed == {f"roamcast/{name}" for name in (*our_files(), LAUNCHER, "__init__.py", "py.typed")}
+
+
+def test_the_launcher_of_a_trimmed_java_is_executable(wheel):
+    with zipfile.ZipFile(wheel) as archive:
+        assert archive.getinfo(f"roamcast/{LAUNCHER}").external_attr >> 16 & 0o111 == 0o111
 
 
 def test_holds_no_tests_and_no_keys(wheel, contents):
