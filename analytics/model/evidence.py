@@ -41,7 +41,7 @@ class Segment:
     count: int = field(default=0)
     """The number of its events, without those of kinds that only a later release knows."""
     reason: str = ""
-    """What is wrong with it, and where."""
+    """The fault in the file, and its place."""
     skipped: Sequence[str] = ()
     """Its unknown events, and its unknown columns as EVENT.COLUMN."""
 

@@ -1,4 +1,4 @@
-"""What overlaps a gap is unchecked until the next restatement, and everything else stays checked."""
+"""A delivery that overlaps a gap is unchecked until the next restatement, and all others stay checked."""
 
 from __future__ import annotations
 
