@@ -71,6 +71,11 @@ class BacklogEntry(NamedTuple):
     """For a member of a topic family, `rank` and `offset` among the entries of all its members."""
 
 
+def duplicates_among(entries: Iterable[BacklogEntry]) -> set[MessageId]:
+    """Return the duplicates without an audience. They can outlast the station's record of which message they repeat."""
+    return {entry.row.id for entry in entries if entry.audience == NOBODY != audience_of(entry.row)}
+
+
 def is_asking(entry: BacklogEntry) -> bool:
     """Return whether the entry asks for an arrival report, and is not a duplicate."""
     return entry.audience < NOBODY and entry.row.asks

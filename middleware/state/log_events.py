@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
+from roamcast.middleware.model.backlog import duplicates_among
 from roamcast.middleware.model.delivery_log import (
     ACK,
     ASKED,
@@ -115,8 +116,9 @@ def begin_log(station: StationState, after: int = 0) -> None:
     last = after
     while page := station.queues.backlog.following(last, BACKLOG_PAGE):
         last = page[-1].position
-        for backlog_entry in page:
-            log_order(station, backlog_entry.row)
+        hidden = duplicates_among(page)
+        for row in (each.row for each in page):
+            station.out += order_events(row, station.own, hidden if row.id in hidden else station.duplicates)
     for position in range(max(last + 1, station.table.first_logged), station.table.last_position + 1):
         if (row := station.table.row_at(position)) is not None:
             log_order(station, row)

@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from roamcast.middleware.model.backlog import duplicates_among
 from roamcast.middleware.model.delivery_log import BEGINNING, Logged
 from roamcast.middleware.model.rows import Row
 from roamcast.middleware.model.writes import DurableState
@@ -47,14 +48,16 @@ class LogBeginning:
         `commit` returns whether its writes are durable. If they are not, the next step repeats the page.
         """
         log = self._log
-        if log.begun_to is None or len(rows := self._rows_after(log.begun_to)) < PAGE:
+        if log.begun_to is None:
             return False
-        events = [event for row in rows for event in order_events(row, self._own, self._duplicates)]
+        archived = self._backlog.following(log.begun_to, PAGE)
+        rows = [entry.row for entry in archived]
+        first = bisect_right(self._table, _position(rows[-1]) if rows else log.begun_to, key=_position)
+        rows += self._table[first : first + PAGE - len(rows)]
+        if len(rows) < PAGE:
+            return False
+        duplicates = duplicates_among(archived) | self._duplicates.keys()
+        events = [event for row in rows for event in order_events(row, self._own, duplicates)]
         events.append(Logged(BEGINNING, (rows[-1].position, True)))
         log.end_tick(commit(log.stage(events, True, self._name_of)), True)
         return True
-
-    def _rows_after(self, after: int) -> list[Row]:
-        rows = [entry.row for entry in self._backlog.following(after, PAGE)]
-        first = bisect_right(self._table, _position(rows[-1]) if rows else after, key=_position)
-        return rows + self._table[first : first + PAGE - len(rows)]

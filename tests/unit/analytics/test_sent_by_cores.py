@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from roamcast.middleware.delivery.downlink import Downlink
-from roamcast.middleware.model.delivery_log import BODY_LOST, ORDER
+from roamcast.middleware.model.delivery_log import BODY_LOST, DUPLICATE, ORDER
 from roamcast.middleware.model.host_frames import Msg, Uack, Welcome
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
@@ -191,6 +191,25 @@ def test_a_topic_message_from_before_the_log_waits_overnight() -> None:
     assert findings(net) == [[], []]
 
 
+def test_a_new_log_marks_a_duplicate_that_only_a_peer_still_needs() -> None:
+    net = LoggedGroup(1, 2, 3, copies=1)
+    a, w = net.attach(a=2, w=1)
+    net.hold, w.misses = lambda source, target, frame: source == 1, (Uack,)
+    w.send("twice in the log", "a")
+    w.misses = ()
+    w.move(2)
+    net.wait_for(lambda: a.got)
+    net.run(2 * SECOND)
+    net.lose = lambda source, target, frame: target == 3
+    net.release()
+    station = net.cores[2].station
+    net.wait_for(lambda: station.duplicates)
+    net.wait_for(lambda: not station.duplicates, 60 * SECOND)
+    marked = [values for _, event, values in net.logs.pop(2) if event == DUPLICATE]
+    net.tick(2, lambda core: core.begin_log())
+    assert [values for _, event, values in net.logs[2] if event == DUPLICATE] == marked != []
+
+
 def test_a_subscription_crosses_an_expiry() -> None:
     net = LoggedGroup(1, 2, 3, copies=1)
     (a,) = net.attach(a=1)
@@ -247,6 +266,7 @@ def test_one_station_accepts_a_subscription_and_another_refuses_it(night, refuse
     a.misses, a.acknowledges = (), False
     a.move(2)
     net.wait_for(lambda: a.got)
+    net.run(2 * SECOND)
     w.publish("in flight")
     w.send("direct", "a")
     net.release()

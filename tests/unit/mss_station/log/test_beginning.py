@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from roamcast.middleware.model.backlog import EVERYBODY, BacklogEntry, Duplicate, MemoryBacklog
+from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, BacklogEntry, Duplicate, MemoryBacklog
 from roamcast.middleware.model.delivery_log import BEGINNING, DUPLICATE, ORDER, Logged
 from roamcast.middleware.model.rows import Kind, Row
 from roamcast.middleware.model.settings import DAY, SECOND
@@ -20,6 +20,8 @@ from roamcast.transport.segment.reader import read_segment
 from tests.unit.mss_station.log.log_rig import CARD, LogRig
 
 BACKLOG, TABLE = [2, 3, 7, 8], [10, 11, 12, 13, 14, 15]
+FORGOTTEN = 3
+"""A duplicate that only a peer still needs."""
 
 
 def row(n: int, position: int | None) -> Row:
@@ -28,7 +30,7 @@ def row(n: int, position: int | None) -> Row:
 
 def image() -> DurableState:
     backlog = MemoryBacklog(
-        [BacklogEntry(n, row(n, n), EVERYBODY, (0, n), rank, rank) for rank, n in enumerate(BACKLOG)]
+        [BacklogEntry(n, row(n, n), NOBODY if n == FORGOTTEN else EVERYBODY, (0, n), n, n) for n in BACKLOG]
     )
     rows = {(1, 16): row(16, None)} | {(1, n): row(n, n) for n in reversed(TABLE)}
     return DurableState(backlog=backlog, rows=rows, duplicates={(1, 7): Duplicate(1, 7, 7, 1, 1, 3, EVERYBODY)})
@@ -86,4 +88,4 @@ def test_a_beginning_continues_after_its_last_page(tmp_path: Path, monkeypatch, 
     assert rig.log.begun_to is None and not step(rig)
     rig.log.close()
     assert positions(rig, ORDER) == [*BACKLOG, *TABLE[:-1]]
-    assert (positions(rig, DUPLICATE), positions(rig, BEGINNING)) == ([7], [7, 11, 14, 15])
+    assert (positions(rig, DUPLICATE), positions(rig, BEGINNING)) == ([FORGOTTEN, 7], [7, 11, 14, 15])
