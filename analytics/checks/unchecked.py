@@ -19,15 +19,17 @@ from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import Options
 from roamcast.analytics.model.tables import UNDECIDED
 
+_OF_SUBSCRIPTIONS = ("not_subscribed", "subscription_unknown")
+
 RESTS_ON_ABSENCE = frozenset(
-    {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", "not_subscribed"}
+    {"missing", "base_unearned", "gap_unexplained", "causal", "claim_not_given", "invented", *_OF_SUBSCRIPTIONS}
 )
 """The findings that rest on an absence from a log. They are undecided while their host is in doubt."""
 
 SHORT_COUNTS = ("not_sent", "sent_other")
 """The findings that only a gap makes undecided, because it may hide that a message was not owed after all."""
 
-_OF_ONE_DELIVERY = ("not_sent", "claim_not_given", "not_subscribed", "base_unearned")
+_OF_ONE_DELIVERY = ("not_sent", "claim_not_given", "base_unearned", *_OF_SUBSCRIPTIONS)
 """The findings that a gap explains exactly if it overlaps their own message."""
 
 _COPIED = ("station", "first_segment", "last_unknown", "restated_at")

@@ -32,8 +32,8 @@ def _schema(*numbers: str, **others: pa.DataType) -> pa.Schema:
 CLIENTS = _schema("client", "host", "incarnation", "settled_number", "settled_at", name=pa.string())
 FILES = _schema("file", "log", "client", path=pa.string(), is_usable=pa.bool_(), is_cut_short=pa.bool_())
 """`log` + the index of an event orders the events of each writer. The other columns are about journals."""
-SUCCESSION = _schema("slot", "station", "depth")
-"""Each station with itself at depth 0, and with its successor, that one's successor and so on."""
+SUCCESSION = _schema("slot", "station", "depth", "since")
+"""Each station with itself at depth 0, and with each of its successors in turn, `since` the time of that takeover."""
 CARRIED_STAMPS = _schema("slot", "entry", "n", "value")
 CARRIED_LAST_ACKS = _schema("client", "slot", "n", "epoch")
 FORGOTTEN_CLIENTS = _schema("client")
@@ -188,7 +188,9 @@ def _succession_rows(roster: Roster) -> Iterator[dict[str, int]]:
         chain = [slot]
         while chain[-1] in successors and successors[chain[-1]] not in chain:
             chain.append(successors[chain[-1]])
-        yield from ({"slot": slot, "station": station, "depth": depth} for depth, station in enumerate(chain))
+        for depth, station in enumerate(chain):
+            ends = (row["wall"] for row in roster.station_ends if depth and row["slot"] == chain[depth - 1])
+            yield {"slot": slot, "station": station, "depth": depth, "since": min(ends, default=0)}
 
 
 def _stamp_rows(options: Options) -> Iterator[dict[str, int]]:

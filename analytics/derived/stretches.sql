@@ -18,10 +18,19 @@ WHERE u.turn = 1
 -- table final_stretches if any('unacked_events')
 -- One row for each ended session of which a later HELLO or resume token reports further positions. They form a stretch,
 -- which belongs to the day of the last evidence for it (`wall`). The frames beyond it may never have arrived.
-WITH reached AS (
+-- A host that has expired on an earlier day has no such stretch, because the state no longer has what it was owed.
+WITH discarded AS (
+    SELECT n.client, n.previous_epoch AS epoch
+    FROM {{ ref('logged_sessions') }} n
+    JOIN {{ ref('logged_sessions') }} s ON s.client = n.client AND s.epoch = n.previous_epoch
+    SEMI JOIN {{ ref('member_events') }} m
+        ON m.host = n.host AND m.what = {{ EXPIRED }} AND m.wall >= s.wall AND m.wall < {{ unaudited_from }}
+    WHERE n.gap),
+reached AS (
     SELECT u.client, u.epoch, u.station, u.cursor AS low, least(u.last, u.acked) AS high, u.last, u.entries,
         greatest(u.wall, u.left_at, a.wall, if(u.acked > u.reported, min(n.wall), 0)) AS wall, u.seg, u.off
     FROM {{ ref('ended_sessions') }} u
+    ANTI JOIN discarded d ON d.client = u.client AND d.epoch = u.epoch
     LEFT JOIN {{ ref('acks') }} a ON a.client = u.client AND a.epoch = u.epoch AND a.cursor = u.reported
     LEFT JOIN {{ ref('acks') }} n ON n.client = u.client AND n.epoch > u.epoch AND n.cursor <= 0
     WHERE u.cursor < least(u.last, u.acked)

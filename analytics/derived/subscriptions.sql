@@ -482,10 +482,11 @@ GROUP BY client, message
 -- One row for each client and each topic message or own change that it must receive, with the session in which it
 -- passes the message.
 --
--- A topic message must be required in the order of the session's station and of every successor that has it. A message
--- that was in transit to the host when its SUB ended is optional, and has no row. What a lost station has not logged is
--- taken to follow its whole order, first the changes and then the messages. A message that a running station has yet to
--- order also follows its whole order, if the client has left it for a session whose base covers that message.
+-- A topic message must be required in the order of the session's station, and of every successor that has it and took
+-- over before the host's next session. A message that was in transit to the host when its SUB ended is optional, and
+-- has no row. What a lost station has not logged is taken to follow its whole order, first the changes and then the
+-- messages. A message that a running station has yet to order also follows its whole order, if the client has left it
+-- for a session whose base covers that message.
 {% set has_unordered = any('unordered') %}
 WITH placed AS (
     SELECT p.client, p.message, p.session, m.scope, m.via AS topic, o.station, o.depth,
@@ -496,6 +497,10 @@ WITH placed AS (
     JOIN {{ with_via(ref('messages'), 'addressee', any('wildcards')) }} m ON m.message = p.message
     JOIN {{ ref('logged_sessions') }} s ON s.session = p.session
     JOIN {{ ref('succession') }} o ON o.slot = s.station
+    {% if any('succession', 'depth > 0') %}
+    ANTI JOIN {{ ref('logged_sessions') }} k
+        ON k.client = s.client AND k.previous_epoch = s.epoch AND k.seen AND k.wall < o.since - {{ margin }}
+    {% endif %}
     {% if has_unordered %}
     LEFT JOIN {{ ref('unordered') }} u ON u.id = m.message AND u.station = s.station
     LEFT JOIN (SELECT DISTINCT client, previous_epoch FROM {{ ref('logged_sessions') }} WHERE seen AND NOT gap) n

@@ -21,7 +21,9 @@ from roamcast.middleware.model.delivery_log import (
     CLOSED,
     ENDED,
     EVENTS,
+    EXPIRED,
     GIVEN,
+    MEMBER,
     ORDER,
     RESTATED,
     SESSION,
@@ -169,6 +171,10 @@ class Truth:
         """Return the id of an entry's message. That of a resent message is the lowest of all its entries."""
         return self._messages.get(entry, entry)
 
+    def sent_at(self, entry: Entry) -> int:
+        """Return when an entry was accepted. A station that waits for a second copy orders it much later."""
+        return min(self.entries[entry].wall, self.entries[entry].hlc)
+
     # ---- sessions ----
 
     @cached_property
@@ -178,7 +184,7 @@ class Truth:
 
     def overlaps_gap(self, entry: Entry, acknowledged_at: int) -> bool:
         """Return whether a delivery was on its way between the start of a gap and the next restatement after it."""
-        sent_at = self.entries[entry].wall if entry in self.entries else 0
+        sent_at = self.sent_at(entry) if entry in self.entries else 0
         return any(acknowledged_at >= gap.begin - MARGIN and sent_at <= self._restated(gap) for gap in self.gaps)
 
     def _restated(self, gap: Gap) -> int:
@@ -219,10 +225,12 @@ class Truth:
         report = end and (self.acknowledgement(client, place) or self._token_report(end, place[1]))
         if not report or end.wall // DAY > report.wall // DAY:
             return None
-        has_expired = any(each.gap for each in self.events[SESSION] if (each.client, each.le) == (client, end.e))
-        return (
-            None if has_expired and end.wall // DAY < report.wall // DAY else max(end, report, key=attrgetter("wall"))
-        )
+        if any(each.gap for each in self.events[SESSION] if (each.client, each.le) == (client, end.e)):
+            expiries = (each.wall for each in self.events[MEMBER] if (each.host, each.what) == (client[0], EXPIRED))
+            ended = min([end.wall, *(wall for wall in expiries if wall >= self.sessions[client, end.e].wall)])
+            if ended // DAY < report.wall // DAY:
+                return None
+        return max(end, report, key=attrgetter("wall"))
 
     def _token_report(self, end: Event, position: int) -> Event | None:
         """Return the first sign of a session whose token covers a position of an ended one for good."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.middleware.model.delivery_log import ACK, ORDER, PLACE_SHIFT, SESSION, place
+from roamcast.middleware.model.delivery_log import ACK, HANDOFF, ORDER, PLACE_SHIFT, SESSION, place
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
 from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
@@ -76,14 +76,15 @@ class _Night:
         return self.until == NEVER and not any(own)
 
     def _is_exposed(self, host: int, gap: Gap) -> bool:
-        """Return whether the host has been at the gap's station, or the logs cannot rule that out.
+        """Return whether the host has been at the gap's station or was handed off to it, or the logs leave it open.
 
-        They cannot if its history has a break, as at a new device, or if the gap has entries that no other log has.
+        They do if its history has a break, as at a new device, or if the gap has entries that no other log has.
         """
         truth = self.truth
         logged = {(each.slot, each.n) for each in truth.events[ORDER] if not each.file.is_missing}
         return (
             any(each.kind == Kind.JOIN for each in self._events(ORDER, host))
+            or any(each.slot == gap.station and each.wall >= gap.begin - MARGIN for each in self._events(HANDOFF, host))
             or any(entry[0] == gap.station for entry in truth.entries.keys() - logged if entry[0] not in truth.lost)
             or any(
                 each.station == gap.station
@@ -101,12 +102,12 @@ class _Night:
             return False
         own = [each for each in truth.receipts if each.client[0] == host and each.entry in truth.entries]
         passed = (
-            truth.entries[each.entry].wall
+            truth.sent_at(each.entry)
             for each in own
             if (ack := truth.acknowledgement(each.client, each.place)) and ack.wall < begins
         )
         pending = (
-            truth.entries[each.entry].wall
+            truth.sent_at(each.entry)
             for each in own
             if not (ack := truth.acknowledgement(each.client, each.place)) or ack.wall >= begins
         )
