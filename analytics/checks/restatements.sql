@@ -138,7 +138,7 @@ SELECT d.station, d.client, d.message, min(d.wall) AS wall,
     END AS severity
 FROM differences d LEFT JOIN {{ ref('clients') }} c ON c.client = d.client
 LEFT JOIN {{ ref('short_logs') }} short_log
-    ON {{ not until }} AND short_log.station <> d.station AND short_log.wall <= d.wall + {{ margin }}
+    ON short_log.station <> d.station AND short_log.wall <= d.wall + {{ margin }}
 {% if any('doubts') %}
 CROSS JOIN (SELECT max(coalesce(nullif(restated_at, 0), {{ NEVER }})) AS repaired FROM {{ ref('log_gaps') }}) g
 {% endif %}

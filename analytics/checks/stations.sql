@@ -140,8 +140,8 @@ WHERE highest - lowest + 1 > known
 -- One row for each station whose log may end early, with the first entry that it lacks, and the time at which the
 -- missing part `begins` at the earliest.
 --
--- A log whose segments are complete can still end early, because its upload lags. The only sign is that it lacks own
--- entries which other stations have, and those may just be in transit.
+-- A run over all logs has no midnight that each must reach, so the upload of one may lag unnoticed. The only sign is
+-- that it lacks own entries which other stations have, and those may just be in transit.
 SELECT station, message, wall, least(wall, {{ lookup('station', reach, 0) }}) - {{ margin }} AS begins
 FROM {{ ref('entries_missing_at_origin') }}
-WHERE severity <> 'violation' AND NOT {{ among('station', gap_ends | list + lost | list) }}
+WHERE severity = 'undecided' AND NOT {{ among('station', gap_ends) }}

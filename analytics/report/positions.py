@@ -153,7 +153,7 @@ class Positions:
                 return f"session {request.place} of {self._host(request.client)} begins"
             case "stretch":
                 positions = f"positions {row['low'] + 1} to {row['high']}"
-                return f"{self._host(request.client)} acknowledges {positions}; {row['count']} sent, {row['owed']} owed"
+                return f"{positions} of {self._host(request.client)}: {row['count']} sent, {row['owed']} owed"
             case "report":
                 return f"the report {message} is written"
             case "mail":

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
+from cbor2 import dumps
 
-from roamcast.analytics.ingest import reading
 from roamcast.analytics.model.days import DAY, HOUR, day_of
 from roamcast.analytics.model.evidence import Segment
 from roamcast.analytics.model.verdict import CLEAN
 from roamcast.analytics.nightly import settling
 from roamcast.analytics.nightly.carried import CarriedState
-from roamcast.middleware.model.delivery_log import EVENTS, EXPIRED, LEFT
+from roamcast.middleware.model.delivery_log import EXPIRED, LEFT
 from roamcast.middleware.model.rows import Kind
-from roamcast.transport.segment import contents
+from roamcast.transport.segment import writer
+from roamcast.transport.segment.format import SegmentHeader
 from tests.support import synthetic_logs
 from tests.unit.analytics.audit_world import NOON, A, B, C, of_severity
 from tests.unit.analytics.auditing import audit, run_night
@@ -277,8 +279,12 @@ def test_a_false_restatement_is_a_violation_and_hides_no_loss(lie: str, carried:
 def test_events_of_a_later_release_do_not_keep_a_segment_unsettled(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    def renamed(events: dict[str, object]) -> bytes:
+        return dumps({"novel" if name == "restating" else name: each for name, each in events.items()}, canonical=True)
+
+    monkeypatch.setattr(writer, "dumps", renamed)
+    monkeypatch.setattr(synthetic_logs, "SegmentHeader", partial(SegmentHeader, software="roamcast 99.0.0"))
     synthetic_logs.write(synthetic_logs.Shape(20, stations=1, hosts=2, moves=0, days=1), tmp_path)
-    for module in (contents, reading):
-        monkeypatch.setattr(module, "EVENTS", {name: each for name, each in EVENTS.items() if name != "restating"})
-    monkeypatch.setattr(contents.Segment, "departure", lambda _: "")  # as for a later release
-    assert run_night(tmp_path, synthetic_logs.FIRST_DAY, CarriedState()).state.read_from == {(1, 1): 24}
+    night = run_night(tmp_path, synthetic_logs.FIRST_DAY, CarriedState())
+    assert "unknown_skipped" in night.report.findings["kind"].to_pylist()
+    assert night.state.read_from == {(1, 1): 24}
