@@ -8,13 +8,15 @@ from dataclasses import dataclass
 from roamcast.analytics.model.ids import NEVER
 from roamcast.analytics.model.options import MARGIN
 from roamcast.analytics.model.tables import UNDECIDED
-from roamcast.middleware.model.delivery_log import ACK, HANDOFF, ORDER, PLACE_SHIFT, SESSION, place
+from roamcast.middleware.model.delivery_log import ACK, HANDOFF, ORDER, PLACE_SHIFT, RESUMED, SESSION, place
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.rows import Kind
 from tests.soak.histories.audits import Audits, Finding, Objection, Result, objection_to
+from tests.soak.histories.simulation import Entry
 from tests.soak.histories.truth import Event, Gap, Truth
 
 PLANTED = "the count shows the planted repeat"
+IN_TRANSIT = "the history ends while an entry is in transit"
 
 
 def undecided_findings(audits: Audits) -> Iterator[Objection]:
@@ -42,8 +44,8 @@ class _Night:
     def causes_for_station(self, row: Finding) -> Iterator[str]:
         if any(gap.station == row["station"] and self._is_open(gap) for gap in self.truth.gaps):
             yield "the station's log has a gap"
-        if row["kind"] == "origin_log_missing" and self._is_never_ordered(row["slot"], row["n"]):
-            yield "the history ends while an entry is in transit"
+        if row["kind"] == "origin_log_missing" and (row["slot"], row["n"]) in self._never_ordered():
+            yield IN_TRANSIT
 
     def causes_for_host(self, row: Finding) -> Iterator[str]:
         host, harm = row["number"], self.truth.harm
@@ -53,6 +55,8 @@ class _Night:
                     yield "the host is exposed to a gap of that day"
                 if self._catches_up(host, gap):
                     yield "the host acknowledges what overlaps an earlier gap"
+        if any(self._has_failed_over(host, slot) for slot, _ in self._never_ordered()):
+            yield IN_TRANSIT
         if harm and harm.client[0] == host and row["kind"] == "sent_extra" and self._holds_repeat(row):
             yield PLANTED
 
@@ -70,10 +74,16 @@ class _Night:
             return row["place"] >> PLACE_SHIFT == harm.place[0]
         return harm.kind == "repeat in a frame" and row["other_place"] <= place(*harm.place) <= row["place"]
 
-    def _is_never_ordered(self, slot: int, n: int) -> bool:
-        """Return whether a run over all logs cannot tell a log from one whose last segment has yet to be uploaded."""
-        own = (each for each in self.truth.events[ORDER] if (each.station, each.slot, each.n) == (slot, slot, n))
-        return self.until == NEVER and not any(own)
+    def _never_ordered(self) -> set[Entry]:
+        """Return the entries for which a run over all logs cannot tell that their origin's upload does not lag."""
+        own = {(each.slot, each.n) for each in self.truth.events[ORDER] if each.station == each.slot}
+        return self.truth.entries.keys() - own if self.until == NEVER else set()
+
+    def _has_failed_over(self, host: int, slot: int) -> bool:
+        """Return whether the host has left a station without a handoff, so that it may have gone on there."""
+        alone = {(each.client, each.e) for each in self._events(RESUMED, host) if each.alone}
+        left = {(each.client, each.le) for each in self._events(SESSION, host) if (each.client, each.e) in alone}
+        return any(each.station == slot and (each.client, each.e) in left for each in self._events(SESSION, host))
 
     def _is_exposed(self, host: int, gap: Gap) -> bool:
         """Return whether the host has been at the gap's station or was handed off to it, or the logs leave it open.

@@ -11,7 +11,7 @@ from tests.soak.histories.audits import OTHER_HOSTS, Audits, Finding, Objection,
 from tests.soak.histories.faults import IN_FRAMES
 from tests.soak.histories.simulation import Entry
 from tests.soak.histories.truth import Truth
-from tests.soak.histories.undecided import PLANTED, cause_of
+from tests.soak.histories.undecided import IN_TRANSIT, PLANTED, cause_of
 
 OF_COUNTS = ("not_sent", "sent_other", "sent_extra")
 
@@ -64,6 +64,8 @@ def missed_fault(audits: Audits) -> Iterator[Objection]:
                 is_hidden = proof.file.is_missing or truth.is_hidden(harm.client, harm.place[0])
                 excuse = excuse or _doubt(truth, harm.client[0], deciding)
                 excuse = excuse or (OTHER_HOSTS if is_hidden and any(each.has_gap for each in results) else None)
+            elif IN_TRANSIT in _causes(truth, harm.client[0], deciding):
+                excuse = IN_TRANSIT
             yield Objection("missed fault", deciding[-1].day, harm.client[0], str(harm), excuse)
 
 
@@ -93,8 +95,12 @@ def _holds_harm(row: Finding, truth: Truth) -> bool:
 
 def _doubt(truth: Truth, host: int, results: list[Result]) -> str | None:
     """Return an excuse if one of the runs calls the host undecided, for another cause than the planted fault."""
+    return "the host is undecided" if _causes(truth, host, results) - {None, PLANTED} else None
+
+
+def _causes(truth: Truth, host: int, results: list[Result]) -> set[str | None]:
     rows = ((row, each) for each in results for row in each.of_severity(UNDECIDED) if row["number"] == host)
-    return "the host is undecided" if {cause_of(*pair, truth) for pair in rows} - {None, PLANTED} else None
+    return {cause_of(*pair, truth) for pair in rows}
 
 
 def _violations(audits: Audits, result: Result) -> dict[tuple[int, Entry], Finding]:
