@@ -15,6 +15,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import filterfalse
 from typing import Any
 
 import pyarrow as pa
@@ -33,7 +34,7 @@ from roamcast.analytics.ingest.loading import load
 from roamcast.analytics.ingest.reading import Keys
 from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import DAY, WHOLE, day_of, span
-from roamcast.analytics.model.doubts import BELOW_WINDOW, FORGOTTEN_HOST, awaited_stations
+from roamcast.analytics.model.doubts import BELOW_WINDOW, FORGOTTEN_HOST, Doubt, awaited_stations
 from roamcast.analytics.model.evidence import JOURNAL_STATUSES, OK, SegmentFile
 from roamcast.analytics.model.ids import topic_text
 from roamcast.analytics.model.options import GRACE, MARGIN, ContinuedSegment, Options, Sizes
@@ -171,8 +172,9 @@ def _check_far_enough(
             break
         reported |= earlier.reported
         if number in LOOK_BACK or not earlier.day:
-            kept = {name: getattr(carried, name) for name in ("day", "held_since", "doubts", "discards")}
-            held = replace(earlier, reported=reported, counted=counted, **kept)
+            kept = {name: getattr(carried, name) for name in ("day", "held_since", "discards")}
+            doubts = (*filterfalse(_is_of_backlog, carried.doubts), *filter(_is_of_backlog, earlier.doubts))
+            held = replace(earlier, reported=reported, counted=counted, doubts=doubts, **kept)
             wider = _check_day(source, day, held, margin, grace)
             if not _gaps(wider) <= _gaps(report):
                 wider.workspace.close()
@@ -180,6 +182,11 @@ def _check_far_enough(
             report.workspace.close()
             report, start = wider, held
     return report, start
+
+
+def _is_of_backlog(doubt: Doubt) -> bool:
+    """Return whether a doubt says that its state lacks a host's backlog, which an earlier state may have."""
+    return doubt.cause == BELOW_WINDOW and not doubt.last_unknown
 
 
 def _below_window(report: Report) -> bool:
