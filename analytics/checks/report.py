@@ -22,6 +22,7 @@ SCHEMAS = {
     **tables.TABLES,
     "ranges": tables.RANGES,
     "pending": tables.PENDING,
+    "unchecked": tables.UNCHECKED,
     "latencies": tables.LATENCIES,
     "gaps": tables.GAPS,
     "deliveries": tables.DELIVERIES,

@@ -133,6 +133,10 @@ ORDER BY client, epoch, station, scope, target, low
 SELECT client, {{ slot_of('message') }} AS slot, {{ n_of('message') }} AS n
 FROM {{ ref('pending') }} ORDER BY client, slot, n
 
+-- query published_unchecked if any('unchecked_ranges')
+-- One row for each range of a session's positions with unchecked deliveries.
+SELECT client, epoch, low, high, reason FROM {{ ref('unchecked_ranges') }} ORDER BY client, epoch, low, reason
+
 -- query published_gaps
 -- One row for each gap between the deliveries of two consecutive sessions.
 SELECT client, epoch, former, station, began, ended, ended AS wall

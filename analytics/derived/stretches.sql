@@ -216,7 +216,8 @@ WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
 -- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or
 -- 'older_station' if the station's release logs no counts, or 'no_count' if it is in no stretch.
 -- In the log of a later release, only the acknowledgement of a session's opening has a `span` of 0.
-SELECT c.client, c.epoch, c.station, c.position, c.id, if(c.position <= o.cursor, 'older_station', 'no_count') AS reason
+SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end,
+    if(c.position <= o.cursor, 'older_station', 'no_count') AS reason
 FROM {{ ref('counted_claims') }} c
 LEFT JOIN (
     SELECT client, epoch, max(cursor) AS cursor
@@ -225,7 +226,7 @@ LEFT JOIN (
 WHERE c.stretch_end IS NULL AND NOT c.is_expired
 {% if any('differing_stretches') %}
 UNION ALL
-SELECT c.client, c.epoch, c.station, c.position, c.id, d.reason
+SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end, d.reason
 FROM {{ ref('counted_claims') }} c
 JOIN {{ ref('differing_stretches') }} d
     ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.stretch_end
@@ -233,27 +234,34 @@ WHERE NOT c.is_expired AND d.reason IS NOT NULL
 {% endif %}
 
 -- table inferred_totals
--- One row for each client and reason, with the number of those deliveries, and of the ones that no journal shows.
-SELECT client, reason, count(*) AS count, {{ 'count(*) - count(j.id)' if any('journals') else 'count(*)' }} AS unchecked
-FROM {{ ref('inferred_claims') }}
-{% if any('journals') %}LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('journal_rows') }}) j USING (client, id){% endif %}
-GROUP BY client, reason
+-- One row for each session, stretch and reason, with the `count` of those deliveries. The ones that no journal shows are
+-- `unchecked`, and have the positions `low` to `high`.
+SELECT client, epoch, reason, count(*) AS count, count(unshown) AS unchecked, min(unshown) AS low, max(unshown) AS high
+FROM (
+    SELECT *, {{ 'if(j.id IS NULL, position, NULL)' if any('journals') else 'position' }} AS unshown
+    FROM {{ ref('inferred_claims') }}
+    {% if any('journals') %}LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('journal_rows') }}) j USING (client, id){% endif %})
+GROUP BY client, epoch, stretch_end, reason
 
 -- query inferred_counts if any('inferred_totals')
 -- One row for each reason for which some of the day's deliveries are inferred.
 SELECT reason, CAST(sum(count) AS BIGINT) AS count FROM {{ ref('inferred_totals') }} GROUP BY reason ORDER BY reason
 
--- query unchecked_counts if any('inferred_totals') or any('exposed_clients')
--- One row for each client and reason for which some of the day's deliveries are unchecked: neither a count nor a
--- journal confirms them, or they overlap a gap.
-SELECT client, reason, unchecked FROM {{ ref('inferred_totals') }} WHERE unchecked > 0
+-- table unchecked_ranges if any('inferred_totals') or any('exposed_clients')
+-- One row for each range of a session's positions, `low` to `high`, with the day's `unchecked` deliveries: neither a
+-- count nor a journal confirms them, or they overlap a gap.
+SELECT client, epoch, low, high, reason, unchecked FROM {{ ref('inferred_totals') }} WHERE unchecked > 0
 {% if any('exposed_clients') %}
 UNION ALL
-SELECT c.client, 'gap', count(*)
+SELECT c.client, c.epoch, min(c.position), max(c.position), 'gap', count(*)
 FROM {{ ref('counted_claims') }} c
 SEMI JOIN {{ ref('overlapping_claims') }} o
     ON o.client = c.client AND o.epoch = c.epoch AND o.position = c.position AND o.is_unchecked
 ANTI JOIN {{ ref('inferred_claims') }} i ON i.client = c.client AND i.epoch = c.epoch AND i.position = c.position
 WHERE NOT c.is_expired
-GROUP BY c.client
+GROUP BY c.client, c.epoch
 {% endif %}
+
+-- query unchecked_counts if any('unchecked_ranges')
+-- One row for each client and reason, with the number of those deliveries.
+SELECT client, reason, CAST(sum(unchecked) AS BIGINT) AS unchecked FROM {{ ref('unchecked_ranges') }} GROUP BY client, reason

@@ -22,6 +22,7 @@ FOR_TIMELINES = (
     "resumed",
     "segments",
     "sessions",
+    "unchecked",
 )
 
 

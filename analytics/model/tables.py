@@ -284,6 +284,9 @@ acknowledged position, also by a later resume token."""
 PENDING = _schema(("client", _i32), ("slot", _i32), ("n", _i64))
 """The messages that were still on their way to a client at the end of the run."""
 
+UNCHECKED = _schema(("client", _i32), ("epoch", _i64), ("low", _i64), ("high", _i64), ("reason", _text))
+"""The positions `low` to `high` of a session, whose deliveries are unchecked for one of the coverage's reasons."""
+
 FINDINGS = _schema(
     ("kind", _text),
     ("severity", _text),

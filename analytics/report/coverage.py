@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Container, Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 from humanize import natural_list
@@ -38,22 +39,23 @@ OPTIONAL = {
 
 def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool) -> dict[str, Any]:
     """Return the entry `coverage` of report.json. A night that `is_waiting` has not given up on missing logs."""
-    doubts = [
-        doubt
-        for doubt in report.doubts
-        if not doubt.host or doubt.affects_day or doubt.deliveries or doubt.until >= report.options.since
-    ]
+    unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
+    doubts = list(_relevant(report, names, set(unchecked)))
     doubts.sort(key=lambda doubt: doubt.since, reverse=True)
     doubts.sort(key=lambda doubt: (bool(doubt.host), not doubt.affects_day))
-    unchecked = [row["host"] for row in report.hosts.select(["host", "undecided"]).to_pylist() if row["undecided"]]
     by_host = Counter[tuple[int, str]]()
     for row in report.workspace.fetch("unchecked_counts"):
         by_host[report.roster.clients[row["client"]][0], row["reason"]] += row["unchecked"]
     checked = deliveries - by_host.total()
     unconfirmed = sum(number for (_, reason), number in by_host.items() if reason in INFERRED)
+    findings = report.findings.select(["kind", "severity", "count", "client"]).to_pylist()
+    unseen, unverified = Counter[tuple[int, str]](), Counter[tuple[int, str]]()
     for doubt in doubts:  # several gaps may leave the same message in doubt, but only one of them counts it
-        if doubt.affects_day and doubt.deliveries:
-            by_host[doubt.host, "gap"] += doubt.deliveries
+        unseen[doubt.host, "gap"] += doubt.deliveries if doubt.affects_day else 0
+    for row in findings:
+        if row["kind"] == "unverified":
+            unverified[report.roster.clients[row["client"]][0], "gap"] += row["count"] or 1
+    by_host += unseen | unverified
     inferred = _by_reason(report, "inferred_counts", INFERRED)
     content = {
         "hosts": {"checked": report.hosts.num_rows - len(unchecked), "unchecked": len(unchecked)},
@@ -70,11 +72,21 @@ def coverage(report: Report, names: Names, deliveries: int, *, is_waiting: bool)
         "doubt_count": len(doubts),
         "doubts": [_entry(doubt, names, is_waiting) for doubt in doubts[:LISTED_MAX]],
     }
-    findings = report.findings.select(["kind", "severity", "count"]).to_pylist()
     unsent = sum(row["count"] for row in findings if (row["kind"], row["severity"]) == ("not_sent", VIOLATION))
     text = f"{counted(unsent, 'message was', 'messages were')} owed and never sent. " if unsent else ""
     text += _about_deliveries(content, journaled=sum(inferred.values()) - unconfirmed)
-    return content | {"sentence": text + _about_the_rest(content, [doubt for doubt in doubts if not doubt.host])}
+    gaps = [doubt for doubt in doubts if not doubt.host]
+    return content | {"sentence": text + _about_the_rest(content, gaps, by_host.total() - unconfirmed)}
+
+
+def _relevant(report: Report, names: Names, undecided: Container[str]) -> Iterator[Doubt]:
+    """Yield the doubts to list. A log that may end early matters only to the hosts that it leaves undecided."""
+    for doubt in report.doubts:
+        if doubt.cause == "origin_log_missing" and doubt.host:
+            if names.hosts.get(doubt.host) in undecided:
+                yield replace(doubt, affects_day=True)
+        elif not doubt.host or doubt.affects_day or doubt.deliveries or doubt.until >= report.options.since:
+            yield doubt
 
 
 def unchecked_lines(content: Mapping[str, Any], limit: int) -> list[str]:
@@ -142,9 +154,11 @@ def _about_deliveries(content: Mapping[str, Any], journaled: int) -> str:
     return text
 
 
-def _about_the_rest(content: Mapping[str, Any], gaps: list[Doubt]) -> str:
+def _about_the_rest(content: Mapping[str, Any], gaps: list[Doubt], overlapping: int) -> str:
     hosts, unchecked = content["hosts"], content["deliveries"]["unchecked"]
     text = f" {counted(unchecked, 'delivery is', 'deliveries are')} unchecked." if unchecked else ""
+    if overlapping:
+        text += f" A gap overlaps {count(overlapping)} of them, which the logs may or may not show."
     if hosts["unchecked"]:
         text += f" {count(hosts['unchecked'])} of {counted(sum(hosts.values()), 'host')} could not be checked in full."
     elif hosts["checked"] and not unchecked:

@@ -150,7 +150,8 @@ class Positions:
             case "entry":
                 return f"{message} {request.remark or 'at station'} {row['station']}"
             case "session":
-                return f"session {request.place} of {self._host(request.client)} begins"
+                verb = "begins" if row["wall"] else "is restated"
+                return f"session {request.place} of {self._host(request.client)} {verb}"
             case "stretch":
                 positions = f"positions {row['low'] + 1} to {row['high']}"
                 return f"{positions} of {self._host(request.client)}: {row['count']} sent, {row['owed']} owed"

@@ -24,8 +24,8 @@ FROM {{ ref('wanted') }} w JOIN {{ ref('reported_events') }} r ON r.slot = w.slo
 WHERE w.what = 'report'
 
 -- query located_sessions
--- One row for each event that begins a wanted session.
-SELECT w.request, s.station, s.seg, s.off, s.wall
+-- One row for each event that begins a wanted session. One that only a restatement shows has no time.
+SELECT w.request, s.station, s.seg, s.off, if(s.previous_epoch = {{ UNKNOWN_EPOCH }}, 0, s.wall) AS wall
 FROM {{ ref('wanted') }} w JOIN {{ ref('logged_sessions') }} s ON s.client = w.client AND s.epoch = w.place
 WHERE w.what = 'session'
 

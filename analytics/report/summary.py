@@ -256,7 +256,8 @@ def _sentence(content: Mapping[str, Any], rows: Sequence[Mapping[str, Any]], nam
             return f"{when} the stations discarded {discarded}. No violation was found: {traffic}."
         if not (counts["deliveries"] or counts["expired"] or sent or optional):
             return f"{when} nothing was sent or delivered, and nothing is wrong."
-        return f"{when} {_assurance(content['coverage'])}: {traffic}."
+        joint = ". The logs show" if content["coverage"]["deliveries"]["unchecked"] else ":"
+        return f"{when} {_assurance(content['coverage'])}{joint} {traffic}."
     also = f" The stations also discarded {discarded}." if discarded else ""
     if content["verdict"] == VIOLATED:
         return _violated(when, content, rows, names) + also

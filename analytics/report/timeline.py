@@ -20,9 +20,11 @@ from roamcast.analytics.derived.phases import Timeline
 from roamcast.analytics.engines.interface import Engine, Row
 from roamcast.analytics.engines.workspace import Workspace, ref
 from roamcast.analytics.ingest.decoding import RENAMED
+from roamcast.analytics.model import tables
 from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.model.ids import place_text
 from roamcast.analytics.model.kept_tables import FOR_TIMELINES
+from roamcast.analytics.report.coverage import UNCHECKED
 from roamcast.analytics.report.formatting import KEY_MAX, NAME_MAX, instant, shown
 from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.parquet import read_table
@@ -30,7 +32,7 @@ from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
 from roamcast.middleware.model.message_keys import INCARNATION_MASK, key_text
-from roamcast.middleware.model.rows import PRESENCE_KINDS, TOPIC_KINDS, Kind
+from roamcast.middleware.model.rows import PRESENCE_KINDS, REFUSAL_KINDS, TOPIC_KINDS, Kind
 from roamcast.transport.plurals import counted
 
 LINES_MAX = 200
@@ -114,7 +116,11 @@ class Timelines:
             raise NotInTables(f"message {name} is not in the tables{why}")
         events = [self._sent(entry) for entry in entries]
         events += map(self._ordered, self._workspace.fetch("message_orders"))
-        events += map(_delivered, self._workspace.fetch("message_deliveries"))
+        what = "the refusal" if all(entry["kind"] in REFUSAL_KINDS for entry in entries) else "it"
+        events += (
+            _delivery(row, what, subject=f"{shown(row['name'], NAME_MAX)} ")
+            for row in self._workspace.fetch("message_deliveries")
+        )
         pending = [shown(row["name"], NAME_MAX) for row in self._workspace.fetch("message_pending")]
         return _joined(
             f"Message {entries[0]['slot']}:{entries[0]['n']}: {self._described(entries[0])}",
@@ -167,6 +173,9 @@ class Timelines:
         try:
             first = next(parts)
         except FileNotFoundError:
+            if name == "unchecked":  # releases up to 0.6.0 did not publish it
+                self._workspace.put("stored_unchecked", [], tables.UNCHECKED)
+                return
             raise NotInTables(
                 f"{output.shown(path)} does not exist; audit that day again, with --tables all or timelines"
             ) from None
@@ -204,16 +213,14 @@ class Timelines:
                 yield _Event(row["ack_wall"], row["ack_station"], text, source, rank=1)
 
     def _sent(self, entry: Row) -> _Event:
-        text = f"{entry['slot']}:{entry['n']} is accepted: {self._described(entry)}"
+        verb = "logged" if entry["kind"] in REFUSAL_KINDS else "accepted"
+        text = f"{entry['slot']}:{entry['n']} is {verb}: {self._described(entry)}"
         if entry["sender"] is not None and entry["scope"] is not None:
             text += f", sent at {place_text(entry['place'])}"
         return _Event(min(entry["hlc"], entry["wall"]), entry["slot"], text)
 
     def _received(self, row: Row) -> _Event:
-        verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
-        text = f"{verb} {row['slot']}:{row['n']} in session {row['epoch']}, position {row['position']}{_inferred(row)}"
-        text += "" if row["kind"] is None else f": {self._described(row)}"
-        return _Event(row["wall"] or 0, row["station"], text)
+        return _delivery(row, f"{row['slot']}:{row['n']}", "" if row["kind"] is None else f": {self._described(row)}")
 
     def _ordered(self, row: Row) -> _Event:
         text = f"{row['slot']}:{row['n']} is ordered at position {row['position']}"
@@ -259,14 +266,14 @@ class Timelines:
         return _joined(table, NEGATIVE_POSITIONS if is_replayed else "")
 
 
-def _delivered(row: Row) -> _Event:
+def _delivery(row: Row, what: str, description: str = "", subject: str = "") -> _Event:
+    """Return the event of a delivery. One that only the host's next session reports has the time of that session."""
     verb = "acknowledges" if row["is_acked"] else "has received, but not acknowledged,"
-    text = f"{shown(row['name'], NAME_MAX)} {verb} it in session {row['epoch']}, position {row['position']}"
-    return _Event(row["wall"] or 0, row["station"], text + _inferred(row))
-
-
-def _inferred(delivery: Row) -> str:
-    return " (inferred from its token)" if delivery["is_acked"] and delivery["wall"] is None else ""
+    text = f"{subject}{verb} {what} in session {row['epoch']}, position {row['position']}"
+    text += " (as its next session reports)" if row["is_acked"] and row["wall"] is None else ""
+    remark = f"; UNCHECKED: a delivery {UNCHECKED[row['unchecked']]}" if row["unchecked"] else ""
+    wall = row["wall"] or row["reported_at"] or 0
+    return _Event(wall, row["station"], text + description + remark, rank=0 if row["wall"] else 2)
 
 
 def _is_cut(rows: Sequence[Row]) -> bool:

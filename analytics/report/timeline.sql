@@ -36,6 +36,10 @@ LEFT JOIN {{ ref('stored_duplicates') }} d USING (station, slot, n)
 SELECT client, {{ epoch_of('place') }} AS epoch, {{ position_of('place') }} AS position
 FROM {{ ref('stored_findings') }} WHERE kind = 'not_sent' AND slot > 0
 
+-- view next_sessions
+-- One row for each session, with the time at which a later one first reported on it.
+SELECT client, previous_epoch AS epoch, min(wall) AS reported_at FROM {{ ref('stored_sessions') }} GROUP BY ALL
+
 -- query message_entries
 -- One row for each entry of the message, oldest first.
 SELECT * FROM {{ ref('chosen_entries') }} ORDER BY wall, slot, n
@@ -45,7 +49,8 @@ SELECT * FROM {{ ref('chosen_entries') }} ORDER BY wall, slot, n
 SELECT * FROM {{ ref('chosen_orders') }} ORDER BY station, position
 
 -- query message_deliveries
--- One row for each delivery of the message. `wall` is null if no acknowledgement covers it.
+-- One row for each delivery of the message. `wall` is null if no acknowledgement covers it. `unchecked` says why
+-- the audit could not check it.
 WITH delivered AS (
     SELECT DISTINCT r.client, r.epoch, r.station, o.position, r.acked
     FROM {{ with_via(ref('chosen_orders'), 'target') }} o
@@ -58,11 +63,14 @@ WITH delivered AS (
     FROM {{ pairs(ref('stored_sessions'), 'spool') }} s
     SEMI JOIN {{ ref('chosen_entries') }} x ON x.slot = s.pair_slot AND x.n = s.pair_value
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given)
-SELECT c.name, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall
+SELECT c.name, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, min(a.wall) AS wall, r.reported_at,
+    min(u.reason) AS unchecked
 FROM delivered d
 ANTI JOIN {{ ref('stored_omissions') }} USING (client, epoch, position)
 JOIN {{ ref('stored_clients') }} c ON c.client = d.client
 LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
+LEFT JOIN {{ ref('next_sessions') }} r ON r.client = d.client AND r.epoch = d.epoch
+LEFT JOIN {{ ref('stored_unchecked') }} u ON u.client = d.client AND u.epoch = d.epoch AND d.position BETWEEN u.low AND u.high
 GROUP BY ALL
 ORDER BY c.name, d.epoch
 
@@ -141,8 +149,11 @@ its_latest AS (
     ORDER BY client DESC, epoch DESC, position DESC LIMIT {{ limit }}),
 its_timed AS (
     SELECT d.client, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,
-        min(a.wall) AS wall
+        min(a.wall) AS wall, r.reported_at, min(u.reason) AS unchecked
     FROM its_latest d
+    LEFT JOIN {{ ref('next_sessions') }} r ON r.client = d.client AND r.epoch = d.epoch
+    LEFT JOIN {{ ref('stored_unchecked') }} u
+        ON u.client = d.client AND u.epoch = d.epoch AND d.position BETWEEN u.low AND u.high
     LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
     GROUP BY ALL)
 SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender, x.incarnation

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from roamcast.analytics.model.days import WHOLE
 from roamcast.analytics.report.coverage import unchecked_lines
 from roamcast.analytics.report.summary import summary
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, entry_hash
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import NOON, STEP, A, B, C, resume, story
+from tests.unit.analytics.auditing import run_whole
 from tests.unit.analytics.night_series import nights
 from tests.unit.analytics.reports import about
 from tests.unit.analytics.restating_world import RestatingWorld
@@ -164,3 +166,17 @@ def test_a_message_that_another_subscription_requires_is_not_optional() -> None:
     end_subscription(world, FAMILY)
     world.ack(A)
     assert optional_by_night(world, "subscription_ended") == [1]
+
+
+def test_a_log_that_ends_early_in_a_run_over_all_logs_leaves_its_deliveries_unchecked() -> None:
+    world = RestatingWorld((A, B))
+    uploaded, before = len(world.logs[1]), list(world.vector[1])
+    world.send(A)
+    world.replicate()
+    world.ack(A)
+    resume(world, A, 2, world.vector[2], before, alone=True)
+    world.ack(A)
+    del world.logs[1][uploaded:]
+    covered = summary(run_whole(world.days(1)), about(WHOLE))["coverage"]
+    assert {"host": "ann", "deliveries": 1, "reason": "gap"} in covered["unchecked_deliveries"]
+    assert [(each["host"], each["affects_day"]) for each in covered["doubts"] if each["host"]] == [("ann", True)]

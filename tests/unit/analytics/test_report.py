@@ -40,8 +40,8 @@ def test_a_clean_night() -> None:
     assert set(made) == KEYS and made["schema"] == 1
     assert made["verdict"] == "clean" and not made["provisional"]
     assert made["sentence"] == (
-        "On 2027-01-15 no violation was found, but all deliveries are unchecked: 16 deliveries to 3 hosts at "
-        "2 stations; 6 new messages."
+        "On 2027-01-15 no violation was found, but all deliveries are unchecked. The logs show 16 deliveries to "
+        "3 hosts at 2 stations; 6 new messages."
     )
     counts = made["counts"]
     others = dict.fromkeys(("refused", "topic", "subscription", "presence", "report"), 0)

@@ -15,12 +15,17 @@ from roamcast.analytics.report.names import Names
 from roamcast.analytics.report.publish import publish
 from roamcast.analytics.report.timeline import Timelines
 from roamcast.analytics.storage.directory import DirectoryOutput
-from tests.unit.analytics.audit_world import A, B, C, World, resent_broadcast, story
+from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, entry_hash
+from roamcast.middleware.model.rows import Kind
+from tests.unit.analytics.audit_world import A, B, C, World, resent_broadcast, resume, story
 from tests.unit.analytics.auditing import engine, run_whole
 from tests.unit.analytics.reports import about, skipped
+from tests.unit.analytics.restating_world import RestatingWorld
 from tests.unit.analytics.topic_world import TOPIC, families, topics
 
 pytestmark = pytest.mark.usefixtures("without_charts")
+
+UNCHECKED = "; UNCHECKED: a delivery from a station before version 0.6.0"
 
 
 def published(world: World, out: Path) -> Timelines:
@@ -63,9 +68,41 @@ def test_a_direct_message(tmp_path: Path) -> None:
         ("station1", "1:4 is accepted: a direct message to bob, key ann/4294967291/2, sent at session 1, position 5"),
         ("station1", "1:4 is ordered at position 6"),
         ("station2", "1:4 is ordered at position 6"),
-        ("station2", "bob acknowledges it in session 1, position 6"),
+        ("station2", f"bob acknowledges it in session 1, position 6{UNCHECKED}"),
     ]
     assert "station1-1.log row" in text and "Pending for no host." in text and "No findings." in text
+
+
+def test_only_unchecked_deliveries_are_marked_unless_the_tables_are_older(tmp_path: Path) -> None:
+    world = story()
+    hashes = [entry_hash(*values[1:4]) for _, _, values in world.journal[C]]
+    _, _, ack = world.find(1, "ack", host=C, c=world.acked[C])
+    ack += [world.acked[C] + 1, len(hashes), sum(hashes) % DIGEST_MODULUS]
+    timelines = published(world, tmp_path)
+    assert [timelines.of_host(name).count(UNCHECKED) for name in ("ann", "bob", "cid")] == [5, 6, 0]
+    (tmp_path / WHOLE / "tables/unchecked.parquet").unlink()
+    assert "UNCHECKED" not in Timelines(engine(), DirectoryOutput(tmp_path), WHOLE).of_host("bob")
+
+
+def test_a_delivery_that_only_a_token_acknowledges_precedes_those_of_the_next_session(tmp_path: Path) -> None:
+    world = RestatingWorld((A, B))
+    world.send(A, to=B)
+    world.replicate()
+    resume(world, B, 1, world.vector[1], world.vector[1], alone=True)
+    world.send(A, to=B)
+    world.replicate()
+    world.ack(B)
+    first, second = (text for _, text in events(published(world, tmp_path).of_host("bob")) if is_receipt(text))
+    assert "session 1" in first and "(as its next session reports)" in first and "session 2" in second
+
+
+def test_a_refusal_does_not_read_as_a_delivery(tmp_path: Path) -> None:
+    world = RestatingWorld((A, B))
+    message = world.send(A)
+    world.change(1, "order", {"slot": message[0], "n": message[1]}, kind=Kind.REFUSED, addressee=A)
+    world.ack(A)
+    text = published(world, tmp_path).of_message(*message)
+    assert "accepted" not in text and "ann acknowledges the refusal" in text
 
 
 def test_a_topic_message_reaches_its_subscribers_only(tmp_path: Path) -> None:
