@@ -13,6 +13,13 @@ from pathlib import Path
 from roamcast.analytics.engines.spark.engine import SparkEngine
 from tests.soak.histories.checker import COMPLETE, WITH_GAPS, Outcome, check_on, check_or_report
 
+MANY_SMALL_NIGHTS = {
+    "spark.buffer.pageSize": "1m",
+    "spark.driver.memory": "3g",
+    "spark.sql.codegen.cache.maxEntries": "20000",
+}
+"""Settings with which the audits of one session share their compiled code."""
+
 
 def _show(outcomes: Iterable[Outcome], record: Path | None) -> int:
     failed, tally = 0, Counter[str]()
@@ -45,7 +52,10 @@ def main() -> int:
     if not arguments.spark:
         with ProcessPoolExecutor(arguments.jobs) as pool:
             return _show(pool.map(check_or_report, seeds), arguments.record)
-    with tempfile.TemporaryDirectory() as folder, SparkEngine.started(f"{folder}/spark", events=0) as engine:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        SparkEngine.started(f"{folder}/spark", conf=MANY_SMALL_NIGHTS) as engine,
+    ):
         return _show((check_on(engine, seed, Path(folder, str(seed))) for seed in seeds), arguments.record)
 
 
