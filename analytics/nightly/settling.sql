@@ -211,6 +211,8 @@ WITH awaited AS (
         GROUP BY client) s ON s.session = p.session
     SEMI JOIN {{ ref('client_starts') }} l ON l.client = p.client AND l.is_active
     JOIN {{ ref('messages') }} m ON m.message = p.message AND m.is_within_cut AND m.scope = {{ TO_TOPIC }}
+    ANTI JOIN {{ ref('host_progress') }} h
+        ON h.client = p.client AND h.slot = {{ slot_of('m.message') }} AND h.claimed >= {{ n_of('m.message') }}
     WHERE {{ pick('m.position', 's.station') }} IS NULL AND {{ in_gap('s.station', 'm.sent_at') }}
     {% endif %})
 SELECT p.client, x.id, x.message FROM awaited p JOIN {{ ref('known_entries') }} x ON x.message = p.message

@@ -100,12 +100,16 @@ class Nights:
     def _right_verdicts(self, day: int, is_late: bool) -> set[str]:
         if day == self._plan.planted:
             return {"violated"}
-        if is_late or day == self._plan.loss:
+        if is_late or day in (self._plan.loss, self._plan.return_day):
             return {"undecided"}
         if day == self._plan.reinstall and self._begins_in_settled_messages(day):
             return {"undecided"}
-        is_provable = all(self._is_provable(each) for each in self._history.received if day in each.days)
-        return {"clean"} if is_provable and not 0 < day == self._first else {"clean", "undecided"}
+        received = [each for each in self._history.received if day in each.days]
+        is_checked = all(self._is_provable(each) and not self._overlaps_loss(each) for each in received)
+        return {"clean"} if is_checked and not 0 < day == self._first else {"clean", "undecided"}
+
+    def _overlaps_loss(self, received: Received) -> bool:
+        return min(received.sent.days) <= self._plan.loss <= max(received.days)
 
     def _begins_in_settled_messages(self, day: int) -> bool:
         """Return whether the new device's logged base lacks a message that the old one received on a settled day.
