@@ -60,10 +60,15 @@ class LoggedGroup(Group):
                 for event in core.restate(restatement, 64):
                     self._perform(slot, event)
 
-    def verdicts(self):
-        """Return the verdict of each night, and then that of one run over all logs."""
+    def verdicts(self, lagging=0):
+        """Return the verdict of each night, and then that of one run over all logs.
+
+        The last segment of the station `lagging` closes with its last event, as if the next one were not uploaded.
+        """
         self.run(3 * SECOND)
         segments = daily_segments(self.logs, self.midnights)
+        for segment in [each for each in segments if each.header["slot"] == lagging][-1:]:
+            segment.closed = self.logs[lagging][-1][0] + DAY * len(self.midnights)
         reports = [night.report for night in nights(segments, range(len(self.midnights) + 1))]
         return [report.verdict for report in (*reports, audit(segments))]
 

@@ -323,4 +323,4 @@ def test_the_missing_end_of_a_log_may_have_the_end_of_a_subscription(is_failover
     net.run(15 * SECOND)
     assert net.verdicts() == ["clean", "clean"]
     del net.logs[1][uploaded:]
-    assert net.verdicts() == ["undecided", "undecided"]
+    assert net.verdicts(lagging=1) == ["undecided", "undecided"]
