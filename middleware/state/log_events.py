@@ -117,8 +117,8 @@ def begin_log(station: StationState, after: int = 0) -> None:
     while page := station.queues.backlog.following(last, BACKLOG_PAGE):
         last = page[-1].position
         hidden = duplicates_among(page)
-        for row in (each.row for each in page):
-            station.out += order_events(row, station.own, hidden if row.id in hidden else station.duplicates)
+        for each in page:
+            station.out += order_events(each.row, station.own, hidden if each.row.id in hidden else station.duplicates)
     for position in range(max(last + 1, station.table.first_logged), station.table.last_position + 1):
         if (row := station.table.row_at(position)) is not None:
             log_order(station, row)
