@@ -44,6 +44,9 @@ READING = {
     "spark.sql.execution.arrow.maxRecordsPerBatch": "1",
 }
 DIALECT = {
+    # All kinds of events share their columns, and Spark may evaluate a condition before it has selected the kind. An
+    # overflow in the row of another kind must not be an error.
+    "spark.sql.ansi.enabled": "false",
     "spark.sql.ansi.enforceReservedKeywords": "false",
     "spark.sql.crossJoin.enabled": "true",
     "spark.sql.groupByAliases": "true",
@@ -53,7 +56,7 @@ DIALECT = {
     "spark.sql.parser.escapedStringLiterals": "false",
     "spark.sql.parser.quotedRegexColumnNames": "false",
 }
-"""Spark's defaults for the meaning of SQL text, which the owner of a session may have changed."""
+"""The settings for the meaning of SQL text, which the owner of a session may have changed."""
 
 NO_FILE_SYSTEM = ("No FileSystem for scheme", "ClassNotFoundException", "UnsupportedFileSystemException")
 

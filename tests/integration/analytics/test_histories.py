@@ -8,5 +8,6 @@ from tests.soak.histories.checker import check_on
 
 
 @pytest.mark.long
-def test_spark_agrees_with_the_truth_and_with_the_local_engine(spark, tmp_path) -> None:
-    assert check_on(spark, 10, tmp_path).failures == []
+@pytest.mark.parametrize("number", [10, pytest.param(105192, id="arrival reports and a station's end")])
+def test_spark_agrees_with_the_truth_and_with_the_local_engine(spark, number, tmp_path) -> None:
+    assert check_on(spark, number, tmp_path).failures == []
