@@ -66,7 +66,8 @@ def test_a_report_has_all_its_parts(tmp_path: Path) -> None:
     assert target == tmp_path / "a" / "out" / DAY
     assert verdict(tmp_path / "a" / "out") == "violated" and not hidden(tmp_path / "a" / "out")
     found = {path.stem: pq.read_table(path) for path in (target / "tables").iterdir()}
-    assert set(found) == {*tables.TABLES, "findings", "hosts", "latencies", "gaps", "ranges", "pending", "topics"}
+    derived = {"findings", "hosts", "latencies", "gaps", "ranges", "pending", "unchecked", "topics"}
+    assert set(found) == {*tables.TABLES, *derived}
     assert found["findings"].equals(made.report.findings)
     assert found["orders"].equals(made.report.table("orders"))
     assert found["hosts"].column("host").to_pylist()[0] == "ann"
