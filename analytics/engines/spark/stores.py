@@ -127,7 +127,8 @@ class ExecutorStore:
         """See `Store`."""
         # A checkpoint's constraints can name columns that it lacks, on which the optimiser fails if a union reads it
         # directly. The spare column forces a projection in between, which discards them.
-        padded = frame.selectExpr("*", f"0 AS {SPARE}")
+        # The aliases give the columns new identities, without which a join with the table's own source may not resolve.
+        padded = frame.selectExpr(*(f"`{column}` AS `{column}`" for column in frame.columns), f"0 AS {SPARE}")
         checkpoint = padded.localCheckpoint(eager=not self._has_jvm)
         kept = checkpoint.drop(SPARE)
         if not self._has_jvm:
