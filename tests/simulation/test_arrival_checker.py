@@ -13,9 +13,9 @@ RECEIVED = (*ASKED, ("delivered", "h2", "m1"))
 ACKNOWLEDGED = (*RECEIVED, ("acked", "h2", "m1"))
 
 
-def checked(*events, is_ended=False, epochs=(1,)):
+def checked(*events, is_ended=False):
     delivery = DeliveryChecker(gaps_allowed=True)
-    checker = ArrivalChecker(delivery, delivery.observe, lambda host: is_ended, lambda host: epochs[0])
+    checker = ArrivalChecker(delivery, delivery.observe, lambda host: is_ended)
     for time, event in enumerate((("member", "h1"), ("member", "h2"), *events)):
         checker.observe((time, *event))
     return checker
@@ -52,11 +52,3 @@ def test_only_a_later_gap_of_the_sender_or_a_short_lifetime_excuses_an_outcome()
     assert not checked(*ACKNOWLEDGED, ("gap", "h1")).unanswered(["h1", "h2"], 99)
     assert checked(*ACKNOWLEDGED, ("expires", "h1", "m1", 1 << 40)).unanswered(["h1", "h2"], 99)
     assert not checked(*ACKNOWLEDGED, ("expires", "h1", "m1", 50)).unanswered(["h1", "h2"], 99)
-
-
-@pytest.mark.parametrize("has_lifetime", [False, True])
-def test_a_later_session_excuses_only_the_mark_of_a_message_with_a_lifetime(has_lifetime):
-    epochs = [1]
-    checker = checked(*ACKNOWLEDGED, *[("expires", "h1", "m1", 1 << 40)] * has_lifetime, epochs=epochs)
-    epochs[0] = 2
-    assert bool(checker.unanswered(["h1", "h2"], 99)) != has_lifetime

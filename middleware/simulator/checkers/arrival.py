@@ -55,22 +55,14 @@ class ArrivalChecker(MarkChecker):
 
     Args:
         is_ended: Returns whether all stations know that a host has expired, has left or was revoked.
-        epoch_of: Returns the epoch of a host's latest session.
     """
 
     def __init__(
-        self,
-        checker: DeliveryChecker,
-        forward: Callable[[Event], None],
-        is_ended: Callable[[str], bool],
-        epoch_of: Callable[[str], int],
+        self, checker: DeliveryChecker, forward: Callable[[Event], None], is_ended: Callable[[str], bool]
     ) -> None:
         super().__init__(forward)
         self._checker = checker
         self._is_ended = is_ended
-        self._epoch_of = epoch_of
-        self._received_in: dict[str, int] = {}
-        """By label, the session in which the recipient first received the message."""
         self._gap_at: dict[str, int] = {}
         """By host, the time at which it was last told of a gap or a lost state, which can hide reports."""
 
@@ -78,8 +70,6 @@ class ArrivalChecker(MarkChecker):
         """Check one event: (time, kind, host, details...)."""
         if event[1] == "gap" or (event[1] == "identity" and event[3] != "wiped"):
             self._gap_at[event[2]] = event[0]
-        elif event[1] == "delivered":
-            self._received_in.setdefault(event[3], self._epoch_of(event[2]))
         super().observe(event)
 
     def _check(self, told: str, host: str, label: str, outcome: Outcome) -> None:
@@ -108,15 +98,9 @@ class ArrivalChecker(MarkChecker):
             is_decided = message.to in hosts or self._is_ended(message.to or "")
             is_accepted = (message.stored or message.delivered_to_any) and not self._has_failed(message)
             is_awaited = message.host in hosts and self._gap_at.get(message.host, -1) < message.time
-            if is_decided and is_accepted and is_awaited and not self._may_lack_mark(message, now):
+            if is_decided and is_accepted and is_awaited and not 0 < message.expires < now + LIFETIME_LEFT:
                 return [f"{message.host} has no outcome of {message.label} to {message.to}"]
         return []
-
-    def _may_lack_mark(self, message: Sent, now: int) -> bool:
-        """Return whether a message's lifetime excuses its report. Only the session that delivered it can mark it."""
-        epoch = self._epoch_of(message.to or "")
-        has_moved = self._received_in.get(message.label, epoch) != epoch
-        return message.expires > 0 and (has_moved or message.expires < now + LIFETIME_LEFT)
 
     def _has_failed(self, message: Sent) -> bool:
         """Return whether the message's receipt is its outcome."""

@@ -66,7 +66,7 @@ class Simulation(Run[Options]):
         self.checker = DeliveryChecker(gaps_allowed=bool(options.expiry or options.expiries_count), losses=losses)
         self.live = LiveOrder(options.live_skew)
         self.trace.listener = self.live.listener(self.checker.observe) if options.live else self.checker.observe
-        self.arrival = ArrivalChecker(self.checker, self.trace.listener, self._is_ended, self._epoch_of)
+        self.arrival = ArrivalChecker(self.checker, self.trace.listener, self._is_ended)
         if options.confirm:
             self.trace.listener = self.arrival.observe
         self.deployment = Deployment(seed, options, self.world, self.trace, self.group, disk_faults)
@@ -300,10 +300,6 @@ class Simulation(Run[Options]):
         disks = [self.stations[slot].disk.state for slot in self.group.slots]
         has_left = all(number not in disk.hosts or disk.hosts[number].gone for disk in disks)
         return has_left or all(life % 2 for life in self._lives(name))
-
-    def _epoch_of(self, name: str) -> int:
-        core = self.group.named[name].core if name in self.group.named else None
-        return core.session.inbox.last_epoch if core else 0
 
     def _replicated(self, name: str) -> list[set[str]]:
         return replicated_subscriptions(self.group, self.permissions.topics(), name)
