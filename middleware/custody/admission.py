@@ -29,7 +29,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Ask, Hello, Move, Reset, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -147,8 +147,8 @@ class Admission:
             refuse_replaced(station, channel, host, frame)
         elif frame.epoch <= highest:
             station.send_to_host(channel, Stale(highest))
-        elif frame.version < PROTOCOL_VERSION:  # after STALE, which answers the bridge's probe of version 1.1
-            station.refuse(channel, "version", _too_old(frame.version))
+        elif frame.version < station.settings.lowest_version:  # after STALE, which answers the bridge's probe
+            station.refuse(channel, "version", _too_old(frame.version, station.settings.lowest_version))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
@@ -451,8 +451,8 @@ class Admission:
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
 
 
-def _too_old(version: tuple[int, int]) -> str:
-    theirs, ours = (".".join(map(str, each)) for each in (version, PROTOCOL_VERSION))
+def _too_old(version: tuple[int, int], lowest: tuple[int, int]) -> str:
+    theirs, ours = (".".join(map(str, each)) for each in (version, lowest))
     return (
         f"the agent offers host link {theirs}, and this station requires {ours}; "
         "upgrade the agent to Roamcast 0.6.0 or later, which keeps its state and its messages"

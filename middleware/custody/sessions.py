@@ -156,6 +156,7 @@ class Sessions:
             channel,
             record.host_id,
             hello.epoch,
+            hello.version,
             station.stations,
             ping_us=hello.ping_s * SECOND,
             clock_offset=station.wall - station.now,

@@ -55,6 +55,9 @@ EXPIRY = "expiry"
 """The entry of the preceding `ORDER` event has a lifetime, which ends at the UTC time `expires`."""
 ASKED = "asked"
 """The entry of the preceding `ORDER` event is a direct message that asks for an arrival report."""
+PACKED = "packed"
+"""The entry of the preceding `ORDER` event is a pack, or the refusal of one. It stands for `count` messages with
+consecutive sequence numbers, of which that event has the last."""
 REPORTED = "reported"
 """This station has written the REPORT entry (slot, n). It gives the messages `numbers` of the sender `host` the outcome
 that has the index `outcome` in `model.reports.Outcome`."""
@@ -235,6 +238,7 @@ STATION_EVENTS: dict[str, dict[str, str]] = {
     ASKED: {"slot": INT, "n": INT},
     REPORTED: {"slot": INT, "n": INT, "host": INT, "incarnation": WORD, "outcome": INT, "numbers": INTS},
     UNACKED: {"host": INT, "incarnation": WORD, "e": INT, "c": INT, "last": INT, "entries": INTS},
+    PACKED: {"slot": INT, "n": INT, "count": INT},
 }
 """The columns of each event and their types. Every event also starts with the columns `seq` and `wall`."""
 

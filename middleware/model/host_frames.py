@@ -20,8 +20,11 @@ from typing import Final
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.rows import Item, Kind, Vector
 
-PROTOCOL_VERSION = (1, 7)
-"""(major, minor) of the host link. A station answers a lower version, or another major one, with REFUSED."""
+PROTOCOL_VERSION = (1, 8)
+"""(major, minor) of the host link. A station refuses another major version, and any below `Settings.lowest_version`."""
+
+PACKS_VERSION = (1, 8)
+"""The version from which an agent reads packs (`model.packs`)."""
 
 PROBE_VERSION = (1, 1)
 """The version in the HELLO with epoch 0 by which a bridge checks its group (`mh_agent/probe.py`). A station answers it

@@ -36,6 +36,8 @@ class Settings:
     """The same limit in payload bytes."""
     frame_bytes: int = 48 << 10
     """The size at which a MSG frame is split. A larger message gets a frame of its own."""
+    lowest_version: tuple[int, int] = (1, 7)
+    """The lowest version of the host link that the group admits. Hosts may send packs once all agents can read them."""
     message_bytes_max: int = 256 << 10
     """The largest message body that a host may send."""
     claims_tick: int = 20 * MS

@@ -94,6 +94,8 @@ class HostSession:
     channel: Channel
     host_id: HostId
     epoch: int
+    version: tuple[int, int]
+    """The agent's version of the host link."""
     stations: tuple[tuple[str, int, str, bytes], ...]
     """The stations that WELCOME has listed."""
     ping_us: int

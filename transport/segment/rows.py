@@ -108,6 +108,7 @@ CODES_OF_EVENTS: Final = (
     log.ASKED,
     log.REPORTED,
     log.UNACKED,
+    log.PACKED,
 )
 """An event's index here is its code in stored log tails: append only. Code 0 is `UNCOUNTED_ACK`, and is only read."""
 

@@ -156,6 +156,7 @@ def test_event_codes_are_stable() -> None:
         "asked",
         "reported",
         "unacked",
+        "packed",
     ]
     assert codes == {event: code for code, event in enumerate(events)}
     assert list(LAYOUTS) == sorted(EVENTS, key=lambda event: (len(event), event)), "the order of keys in a data block"

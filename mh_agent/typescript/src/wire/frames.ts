@@ -2,7 +2,7 @@
 
 import type { Uint64 } from "./cbor.js";
 
-export const VERSION = [1, 7] as const;
+export const VERSION = [1, 8] as const;
 export const DOWN_FRAME_BYTES_MAX = 436_240;
 export const BODY_BYTES_MAX = 256 << 10;
 export const LIVE_BYTES_MAX = 64 << 10;

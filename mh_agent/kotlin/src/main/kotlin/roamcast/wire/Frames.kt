@@ -2,7 +2,7 @@
 
 package roamcast.wire
 
-internal val VERSION = Version(1, 7)
+internal val VERSION = Version(1, 8)
 internal const val DOWN_FRAME_BYTES_MAX = 436_240
 internal const val BODY_BYTES_MAX = 256 shl 10
 internal const val LIVE_BYTES_MAX = 64 shl 10
