@@ -29,7 +29,7 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import Ask, Hello, Move, Reset, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import RELEASES, Ask, Hello, Move, NoSession, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
@@ -208,6 +208,19 @@ class Admission:
         """Forget an attempt."""
         del self.attempts[attempt.host_id], self._by_channel[attempt.channel]
         self._awaiting_entries.pop(attempt, None)
+
+    def require_lowest_version(self) -> None:
+        """Apply a rise of `Settings.lowest_version` to the open attempts and sessions.
+
+        All hosts attach again. The older agents are then refused, and only a new WELCOME lets the others send packs.
+        """
+        station = self.station
+        lowest = station.settings.lowest_version
+        for attempt in [attempt for attempt in self.attempts.values() if attempt.hello.version < lowest]:
+            self.cancel(attempt)
+            station.refuse(attempt.channel, "version", _too_old(attempt.hello.version, lowest))
+        for session in list(station.channels.values()):
+            self.sessions.end(session.record, NoSession(), "the lowest admitted version has risen")
 
     def overtake(self, host_id: HostId, epoch: int) -> None:
         """Cancel the host's attempt here if it is older than its attempt `epoch` at another station."""
@@ -455,7 +468,7 @@ def _too_old(version: tuple[int, int], lowest: tuple[int, int]) -> str:
     theirs, ours = (".".join(map(str, each)) for each in (version, lowest))
     return (
         f"the agent offers host link {theirs}, and this station requires {ours}; "
-        "upgrade the agent to Roamcast 0.6.0 or later, which keeps its state and its messages"
+        f"upgrade the agent to Roamcast {RELEASES[lowest]} or later, which keeps its state and its messages"
     )
 
 

@@ -581,9 +581,12 @@ class StationCore:
 
     def configure(self, settings: Settings) -> None:
         """Replace the settings."""
+        has_risen = settings.lowest_version > self.station.settings.lowest_version
         self.station.settings = self.station.fifo.settings = settings
         self.quotas.configure()
         self.live.configure()
+        if has_risen:
+            self.admission.require_lowest_version()
 
     def set_holds(self, ends: Mapping[int, int]) -> None:
         """Make the messages of these hosts wait, each until the given monotonic time, and release all others."""

@@ -94,6 +94,7 @@ def add_parsers(commands: Commands) -> None:
         help="Add these topics, which every host may use.",
     )
     setup.add_profile(parser)
+    setup.add_lowest_agent_version(parser)
     parser.add_argument("--port", type=_port_argument, help="Port for hosts, at the first run (default: a free one).")
     parser.add_argument(
         "--relay",
@@ -169,7 +170,7 @@ def dev(options: argparse.Namespace) -> int | str:
     with ExitStack() as stack, suppress(KeyboardInterrupt):
         database = _check_backend(options, directory)
         with _uninterrupted():
-            development.prepare(directory, options.port, stack, profile)
+            development.prepare(directory, options.port, stack, profile, options.lowest_agent_version)
         _compare_profile(directory, profile, has_backend)
         relay = None
         if (has_backend or options.relay is not None) and Admin(directory).health().reason is Reason.STOPPED:

@@ -18,6 +18,7 @@ from roamcast.mss_station.cli.arguments import RUNNING_STATION, Commands, add_co
 from roamcast.mss_station.cli.changes import reports_interrupt
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.config import keys as rotation
+from roamcast.mss_station.config.agent_versions import LINK_VERSIONS, LOWEST_AGENT_VERSION, NEWEST
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import PROFILES, STANDARD
 from roamcast.mss_station.config.stored import read_group
@@ -63,6 +64,7 @@ def add_parsers(commands: Commands) -> None:
         help="Has no effect, because failover is always on.",
     )
     add_profile(parser)
+    add_lowest_agent_version(parser)
     add_addresses(parser, required=True)
 
     parser = add_command(
@@ -135,6 +137,17 @@ def add_profile(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def add_lowest_agent_version(parser: argparse.ArgumentParser) -> None:
+    """Add the option --lowest-agent-version."""
+    parser.add_argument(
+        f"--{LOWEST_AGENT_VERSION}",
+        type=choice_argument(tuple(LINK_VERSIONS)),
+        choices=tuple(LINK_VERSIONS),
+        help=f"Oldest release whose agents a new group admits (default {NEWEST}). It can be raised later, but never "
+        f"lowered. Below {NEWEST}, batches are slower.",
+    )
+
+
 def add_addresses(parser: argparse.ArgumentParser, *, required: bool) -> None:
     """Add the options for a station's addresses."""
     group = parser.add_argument_group("addresses", "ENDPOINT is HOST:PORT or [IPV6]:PORT, with or without tcp://.")
@@ -178,7 +191,12 @@ def init(options: argparse.Namespace) -> str:
         stations=stations,
         binds=binds,
     )
-    create_first_store(directory, Clock().wall(), profile=PROFILES.get(options.profile))
+    create_first_store(
+        directory,
+        Clock().wall(),
+        profile=PROFILES.get(options.profile),
+        lowest_agent_version=options.lowest_agent_version,
+    )
     return f"created station {config.info.id} in {directory}, the first station of group {config.info.group}"
 
 

@@ -25,6 +25,7 @@ from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.cli.overview import SUMMARIES
 from roamcast.mss_station.cli.process_log import start_logging
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, OLDEST
 from roamcast.mss_station.config.profiles import PROFILES
 from roamcast.mss_station.config.replacements import id_stem
 from roamcast.mss_station.config.text import read_value
@@ -98,6 +99,7 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
         "--ca-file", type=Path, metavar="FILE", help="Trust this certificate for the APIs, instead of the system's."
     )
     setup.add_profile(parser)
+    setup.add_lowest_agent_version(parser)
     parser.add_argument(
         "--settings",
         metavar="'NAME=VALUE ...'",
@@ -161,7 +163,7 @@ def _plan(options: argparse.Namespace) -> StationPlan:
 
 
 def _settings(options: argparse.Namespace) -> dict[str, str]:
-    settings = {}
+    settings = {LOWEST_AGENT_VERSION: options.lowest_agent_version} if options.lowest_agent_version else {}
     for word in (options.settings or "").split():
         name, separator, value = word.removeprefix(schema.SETTINGS).partition("=")
         try:
@@ -187,6 +189,8 @@ def _compare_settings(directory: Path, plan: StationPlan) -> None:
         if profile is not None and profile.settings.get(each.name) == each.wanted:  # it also keeps subscriptions
             command = ["apply", str(directory), profile.name]
         remedy = f"it applies only to a new group, so use: mss-station config {shlex.join(command)}"
+        if (each.name, each.wanted) == (LOWEST_AGENT_VERSION, OLDEST):
+            remedy = "it can only rise, so remove it from the options"
         text = f"{each.name} is {each.present}, but the options of `up` have {each.wanted}; {remedy}"
         _log.warning("setting_differs: %s", printable(text))
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, NEWEST
 from roamcast.mss_station.config.topic_schema import GROUP_PREFIX
 
 BACKEND: Final = "backend"
@@ -46,14 +47,14 @@ def _closed(*host_groups: str) -> dict[str, str]:
     }
 
 
-_RECIPIENT_QUOTA: Final = {"recipient-backlog-max": "128MiB"}
+_EVERY_NEW_GROUP: Final = {"recipient-backlog-max": "128MiB", LOWEST_AGENT_VERSION: NEWEST}
 
 STANDARD: Final = Profile(
     "standard",
     f"By default, hosts outside the host groups {TRUSTED} and {BACKEND} reach only the members of those and the topics "
     f"granted to them, under quotas, and `hosts enrol` puts a host into {TRUSTED}.",
     {AUTO_TRUST: "on", **_closed(BACKEND, TRUSTED)},
-    _RECIPIENT_QUOTA,
+    _EVERY_NEW_GROUP,
     {BACKEND: (), TRUSTED: ()},  # a member's name would give its rights to whoever signs up under it
 )
 """The profile of a new group for which none is chosen."""
@@ -62,7 +63,7 @@ OPEN_SIGNUP: Final = Profile(
     "open-signup",
     f"With open-signup, only the host group {BACKEND} has all rights, and no command trusts a host unasked.",
     {"copies": "auto", AUTO_TRUST: "off", **_closed(BACKEND)},
-    {**_RECIPIENT_QUOTA, "forget-after": "30d"},
+    {**_EVERY_NEW_GROUP, "forget-after": "30d"},
     {BACKEND: (BACKEND,)},  # no enrol token can take the name of another host group's member
 )
 

@@ -213,7 +213,9 @@ class ConfigReplicator:
         # Likewise, the empty list of a group that s1 takes for new would remove the members that s2 has listed.
         is_doubtful = self.catch_up.is_cut_off() or self._registry.catch_up.is_incomplete
         is_known_host = key.startswith(schema.HOSTS) and key in self.entries
-        low_priority = (is_doubtful and assumes_absence(key, value)) or is_known_host
+        low_priority = (
+            (is_doubtful and assumes_absence(key, value)) or is_known_host or schema.always_yields(key, value)
+        )
         age = 0 if self._asked_at is None or not key.startswith(schema.HOSTS) else max(0, self._now - self._asked_at)
         version = self._node.put(key, value, yields=low_priority, amends=amends, age=age)
         self._has_input = True

@@ -27,6 +27,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from roamcast.middleware.model.config_records import Entry
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, OLDEST
 from roamcast.mss_station.config.settings import Plain, setting
 from roamcast.mss_station.errors import SchemaError
 from roamcast.mss_station.system.files import HEX32
@@ -344,6 +345,11 @@ def read_setting(key: str, value: bytes) -> Plain:
 def setting_value(value: Plain) -> bytes:
     """Encode the value of a setting."""
     return encode_map({"value": value})
+
+
+def always_yields(key: str, value: bytes | None) -> bool:
+    """Return whether an entry must lose against every concurrent one (see agent_versions.py)."""
+    return key == setting_key(LOWEST_AGENT_VERSION) and value == setting_value(OLDEST)
 
 
 def revocation_value() -> bytes:

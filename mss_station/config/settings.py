@@ -17,6 +17,7 @@ from enum import Enum
 from typing import Any, Final
 
 from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MIB, MS, SECOND, Settings
+from roamcast.mss_station.config.agent_versions import LINK_VERSIONS, LOWEST_AGENT_VERSION, NEWEST, OLDEST
 from roamcast.mss_station.config.cluster_syntax import FLAT, FORM, read_clusters
 from roamcast.mss_station.config.host_lists import HOSTS_WANTED, NOBODY, read_hosts
 from roamcast.mss_station.errors import SchemaError
@@ -223,6 +224,17 @@ SETTINGS: Final = {
             2,
             words=(AUTO,),
             field="copies",
+        ),
+        Setting(
+            LOWEST_AGENT_VERSION,
+            Kind.WORD,
+            f"Oldest release whose agents and bridges may attach. From {NEWEST} on, which a new group starts with, a "
+            "batch travels as one entry. The value can only rise. A change that would shut out enrolled hosts names "
+            "them, and needs --confirm.",
+            OLDEST,
+            words=tuple(LINK_VERSIONS),
+            effect=f"{AT_ONCE}; a rise makes its hosts attach again",
+            field="lowest_version",
         ),
         _core("window-entries", Kind.COUNT, "Maximum number of unacknowledged messages sent to one host.", 1, 1 << 16),
         _core("window-bytes", Kind.BYTES, "Maximum size of unacknowledged messages sent to one host.", KIB, GIB),
@@ -604,4 +616,5 @@ def core_settings(values: Mapping[str, Plain]) -> Settings:
     chosen: dict[str, Any] = {SETTINGS[name].field: value for name, value in effective.items() if SETTINGS[name].field}
     if effective["copies"] == AUTO:
         chosen["copies"] = AUTO_COPIES
+    chosen["lowest_version"] = LINK_VERSIONS[chosen["lowest_version"]]
     return Settings(**chosen)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from roamcast.middleware.model.config_records import Entry, Version
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, OLDEST, check_no_fall
 from roamcast.mss_station.config.clusters import check_members
 from roamcast.mss_station.config.group_updates import GroupUpdates
 from roamcast.mss_station.config.host_lists import NOBODY, read_hosts
@@ -63,6 +64,8 @@ class Updates:
             check_settings(self._registry, {name: parsed})
             if name == "clusters":
                 check_members(str(parsed), self._registry.members())
+            elif name == LOWEST_AGENT_VERSION:
+                self._check_no_fall(str(parsed))
         elif key.startswith(schema.HOSTS):
             self.hosts.check_record(schema.read_host(key, value))
         return self._put(key, value)
@@ -80,6 +83,9 @@ class Updates:
             if name not in WITHDRAWN:
                 setting(name)
             raise SchemaError(f"{key} is not set: nothing to delete")
+        if name == LOWEST_AGENT_VERSION:  # a deletion would also win against a concurrent rise
+            self._check_no_fall(OLDEST)
+            return self._put(key, schema.setting_value(OLDEST))
         if name in RIGHTS and self._registry.value(AUTO_TRUST) is not None:  # the group has begun closed
             raise SchemaError(
                 f"without {key}, every host would have this right; set it to the hosts that need it, or to '*' for all"
@@ -117,6 +123,12 @@ class Updates:
                 remaining = [host for host in listed if host not in names]
                 if len(remaining) < len(listed):
                     self._put(key, schema.setting_value(" ".join(remaining) or NOBODY))
+
+    def _check_no_fall(self, wanted: str) -> None:
+        """Compare with the entry, because the registry lacks a rise that has arrived in the open tick."""
+        key = schema.setting_key(LOWEST_AGENT_VERSION)
+        if (value := self._value(key)) is not None:
+            check_no_fall(str(schema.read_setting(key, value)), wanted)
 
     def _value(self, key: str) -> bytes | None:
         entry = self._entries().get(key)

@@ -95,7 +95,8 @@ class StoppedStation:
                 "this station has not finished catching up since it joined, so the change could replace a topic, "
                 "list or host that it lacks; start it, or use another station"
             )
-        return self._node.put(key, value, yields=assumes_absence(key, value) and bool(self._node.peers()))
+        is_doubtful = assumes_absence(key, value) and bool(self._node.peers())
+        return self._node.put(key, value, yields=is_doubtful or schema.always_yields(key, value))
 
     def _check_may_enrol(self) -> None:
         """Raise StartNeeded if a peer may have given out the same names."""

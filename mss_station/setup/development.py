@@ -37,7 +37,13 @@ def credential_path(directory: Path, name: str) -> Path:
     return directory / file
 
 
-def prepare(directory: Path, port: int | None, reservations: ExitStack, profile: Profile | None = None) -> None:
+def prepare(
+    directory: Path,
+    port: int | None,
+    reservations: ExitStack,
+    profile: Profile | None = None,
+    lowest_agent_version: str | None = None,
+) -> None:
     """Create a development station, or check that `directory` holds one.
 
     Args:
@@ -45,6 +51,7 @@ def prepare(directory: Path, port: int | None, reservations: ExitStack, profile:
         port: The port for hosts; None for the existing one, or a free one.
         reservations: Keeps the chosen ports from parallel runs until it is closed.
         profile: The profile of a new station.
+        lowest_agent_version: The setting of that name for a new station.
 
     Raises:
         UsageError: The directory holds another station or other files, or `port` cannot be used. Nothing has changed.
@@ -68,7 +75,7 @@ def prepare(directory: Path, port: int | None, reservations: ExitStack, profile:
     hosts, stations = (reservations.enter_context(closing(ReservedPort())).endpoint for _ in range(2))
     hosts = hosts if port is None else loopback_endpoint(port)
     create_station(directory, id=NAME, slot=1, group=NAME, hosts=hosts, stations=stations)
-    create_first_store(directory, Clock().wall(), profile=profile)
+    create_first_store(directory, Clock().wall(), profile=profile, lowest_agent_version=lowest_agent_version)
     Admin(directory).settings.set("presence", True)
 
 

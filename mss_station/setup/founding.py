@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from roamcast.mss_station.admin.settings import Settings
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.errors import StoreUnusable
 from roamcast.mss_station.setup.directory_state import FOUNDED_FOLDER
@@ -39,7 +40,7 @@ def found(
     create_station(
         draft, id=station.id, slot=1, group=group, hosts=station.hosts, stations=station.stations, binds=station.binds
     )
-    create_first_store(draft, wall, profile=profile)
+    create_first_store(draft, wall, profile=profile, lowest_agent_version=settings.get(LOWEST_AGENT_VERSION))
     for name, value in settings.items():
         Settings(draft).set(name, value)
     (draft / LOCK_NAME).unlink()

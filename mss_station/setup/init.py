@@ -11,6 +11,7 @@ from roamcast.middleware.model.config_records import Entry, PutEntry, PutHistory
 from roamcast.middleware.model.view import View
 from roamcast.middleware.model.writes import PutView, Write
 from roamcast.mss_station.config import schema
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, OLDEST
 from roamcast.mss_station.config.known_peers import contacts_of, write_peers
 from roamcast.mss_station.config.own_record import wanted_record
 from roamcast.mss_station.config.profiles import STANDARD, Profile
@@ -37,19 +38,26 @@ def signed_entry(path: Path, info: StationInfo, key: str, value: bytes, wall: in
     return replace(entry, signature=Signer(read_signing_key(path), info.group).sign(entry))
 
 
-def create_first_store(path: Path, wall: int, *, profile: Profile | None = None) -> None:
+def create_first_store(
+    path: Path, wall: int, *, profile: Profile | None = None, lowest_agent_version: str | None = None
+) -> None:
     """Create the store of a group's first station in `path`, at the time `wall` (UTC microseconds).
 
     The group starts with the settings and host groups of `profile`, which is `STANDARD` by default.
+    `lowest_agent_version` overrides the setting of that name, which cannot be lowered afterwards.
 
     Raises:
+        SchemaError: `lowest_agent_version` is invalid.
         KeyFileError: `path` is not a station directory.
         StoreError: The store already exists or cannot be created.
     """
     info = read_station(path).info
     profile = profile or STANDARD
     values = {group_key(name): names_value(members) for name, members in profile.host_groups.items()}
-    for name, text in {**profile.settings, **profile.for_new_groups}.items():
+    settings = {**profile.settings, **profile.for_new_groups}
+    if lowest_agent_version is not None and SETTINGS[LOWEST_AGENT_VERSION].read(lowest_agent_version) == OLDEST:
+        settings.pop(LOWEST_AGENT_VERSION, None)  # an entry would need low priority
+    for name, text in settings.items():
         values[schema.setting_key(name)] = schema.setting_value(SETTINGS[name].read(text))
     entries = [own_entry(path, wall), *(signed_entry(path, info, key, value, wall) for key, value in values.items())]
     with DirectoryLock(path):

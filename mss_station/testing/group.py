@@ -18,6 +18,7 @@ from roamcast.middleware.model.config_records import Version
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.credentials import relays_text
 from roamcast.mss_station.admin.entries import as_names
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION
 from roamcast.mss_station.config.profiles import Profile
 from roamcast.mss_station.config.schema import LOGS
 from roamcast.mss_station.config.topic_schema import EVERYBODY
@@ -130,8 +131,9 @@ class LocalGroup:
         return [LocalStation(self.directory, slot) for slot in range(1, count + 1)]
 
     def _found(self, topics: Sequence[str], settings: Mapping[str, Any]) -> None:
+        lowest = str(settings[LOWEST_AGENT_VERSION]) if LOWEST_AGENT_VERSION in settings else None
         for index, station in enumerate(self.stations):
-            station.create(self.name, COFOUNDER if index else None)
+            station.create(self.name, COFOUNDER if index else None, lowest)
         for name, value in settings.items():
             self.admin.settings.set(name, value)
         for topic in dict.fromkeys(topics):

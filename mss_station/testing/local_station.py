@@ -126,12 +126,12 @@ class LocalStation:
 
     # ---- for `LocalGroup`, and for Roamcast's own tests ----
 
-    def create(self, group: str, profile: Profile | None = None) -> None:
+    def create(self, group: str, profile: Profile | None = None, lowest_agent_version: str | None = None) -> None:
         """Create the directory, as `mss-station init` does."""
         create_station(
             self.directory, id=self.id, slot=self.slot, group=group, hosts=self.hosts, stations=self.stations
         )
-        create_first_store(self.directory, Clock().wall(), profile=profile)
+        create_first_store(self.directory, Clock().wall(), profile=profile, lowest_agent_version=lowest_agent_version)
         self.write_routes()
 
     def write_routes(self) -> None:

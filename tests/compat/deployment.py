@@ -20,6 +20,7 @@ from typing import Any
 import roamcast.middleware
 from examples.support.ports import free_port
 from tests.compat.driver import TIMEOUT_S
+from tests.compat.releases import LATEST
 from tests.support.harness import until
 
 DRIVER = Path(__file__).with_name("driver.py")
@@ -163,10 +164,18 @@ class Deployment:
         self._services[station].wait(TIMEOUT_S)
 
     def create_group(
-        self, *hosts: str, stations: Sequence[str] = ("north", "south"), settings: Mapping[str, str] | None = None
+        self,
+        *hosts: str,
+        stations: Sequence[str] = ("north", "south"),
+        settings: Mapping[str, str] | None = None,
+        admits_released: bool = True,
     ) -> None:
-        """Start stations, north first, with the topic `weather` on which only ada may send, and enrol hosts."""
-        self.admin(f"init north --id north --group fleet {endpoint_options()}")
+        """Start stations, north first, with the topic `weather` on which only ada may send, and enrol hosts.
+
+        With `admits_released`, a group of the current code admits the agents of the latest release.
+        """
+        lowest = f"--lowest-agent-version {LATEST}" if admits_released and self._code is None else ""
+        self.admin(f"init north --id north --group fleet {lowest} {endpoint_options()}")
         self.start("north")
         for name, value in (settings or {}).items():
             self.admin(f"config set north settings/{name} {value}")

@@ -108,7 +108,7 @@ def test_another_major_version_is_refused_with_both_versions(make_port: Callable
     port.router.arrive(B, "host:bob", b"\x83\x01\x82\x09\x00\x61x")
     assert port.drain() == []
     for _, frame in port.sent_frames():
-        assert isinstance(frame, Refused) and frame.code == "version" and "1.7" in frame.text
+        assert isinstance(frame, Refused) and frame.code == "version" and "1.8" in frame.text
     assert "2.0" in port.sent_frames()[0][1].text and "9.0" in port.sent_frames()[1][1].text  # type: ignore[union-attr]
 
 
