@@ -127,14 +127,16 @@ class LifeCycle:
         if drain.confirmation is None:
             if not drain.is_handled():
                 return False
-            drain.confirmation = BacklogMark(core.session)
+            drain.confirmation = BacklogMark.confirming(core.session)
             drain.is_flushed = self._sender.flush_condition()  # an open app may never stop sending
         return _is_answered(drain.confirmation, core) and drain.is_flushed()
 
     def probe(self, drain: DrainProgress) -> None:
         """Ask the station whether more is waiting, because a drain has found no event."""
-        if drain.backlog is not None:  # the answer to an earlier PING would not count
-            self._driver.tick(AgentCore.probe)
+        with self._driver.lock:
+            # Before the mark, the answer would not count. After the backlog, the PING would delay the confirmation.
+            if (mark := drain.backlog) is not None and not (mark.update() and mark.is_received):
+                self._driver.tick(AgentCore.probe)
 
     def interrupt(self, drain: DrainProgress) -> None:
         """Let the other drains go on, because a step has failed or was cancelled. The agent stays attached."""
@@ -184,7 +186,7 @@ def _advance(drain: DrainProgress, core: AgentCore) -> Step:
             return "receive"
         if drain.unfinished:  # they are parked, so the backlog counts as acknowledged
             return "wait"
-        drain.confirmation = BacklogMark(core.session)
+        drain.confirmation = BacklogMark.confirming(core.session)
     drain.is_complete = _is_answered(drain.confirmation, core) and not core.session.outbox
     return "end" if drain.is_complete else "wait"
 

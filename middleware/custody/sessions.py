@@ -11,7 +11,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from heapq import nlargest
 
 from roamcast.middleware.custody.nameless import NamelessHosts
@@ -23,7 +23,7 @@ from roamcast.middleware.delivery.presence import Presence
 from roamcast.middleware.delivery.subscriptions import ALL_SUBS, Subscriptions
 from roamcast.middleware.live.service import Live
 from roamcast.middleware.model.delivery_log import RESUMED, TOKEN
-from roamcast.middleware.model.effects import Channel
+from roamcast.middleware.model.effects import Channel, SendHost
 from roamcast.middleware.model.host_frames import (
     ABSENT_MAX,
     JOINED_AT,
@@ -96,6 +96,8 @@ class Sessions:
         self.undeliverable = Undeliverable(station, self.reports)
         self._announced: tuple[int, ...] = ()
         """The `View.lossy` for which the attached hosts were last made to attach again."""
+        self.welcomes: list[tuple[HostSession, Welcome, SendHost]] = []
+        """The sessions that this tick has opened, until `announce_first_frames`."""
 
     def next_join_order(self) -> int:
         """Assign a join order. Any station may do so, and all read the same clock: the fastest."""
@@ -124,11 +126,19 @@ class Sessions:
         station.send_to_host(channel, LinkOptions(station.settings.window_bytes, runs=True, properties=True))
         welcome = self._welcome(session, opening, ended)
         self.reports.welcomed(record, hello, welcome.reading)
-        station.send_to_host(channel, welcome)
+        station.out.append(effect := SendHost(channel, welcome))
+        self.welcomes.append((session, welcome, effect))
         if self.backpressure.blocked_reason() is not None:
             self.backpressure.hold(session)
         self.downlink.add(session)
         self.subscriptions.pause_if_denied(record)
+
+    def announce_first_frames(self) -> None:
+        """Complete the tick's WELCOME frames with `sent`, which is known only once its MSG frames are emitted."""
+        for session, welcome, effect in self.welcomes:
+            if (sent := self.downlink.places.sent_to(session)) != welcome.at:
+                effect.frame = replace(welcome, sent=sent)
+        self.welcomes.clear()
 
     def _renew(self, record: Record, opening: Opening) -> None:
         """Enter the terms of the new session in the record, which needs them also after the connection has ended."""

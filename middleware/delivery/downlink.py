@@ -94,8 +94,16 @@ class Downlink:
     def backlog_end(self, session: HostSession) -> int:
         """Return the position that covers everything that is now pending for the host."""
         last = self.station.table.last_position
-        end = self.places.end_of(session.channel) if self._served_to == last else None
-        return last if end is None else end
+        end = self.places.end_of(session.channel)
+        return last if end is None or self._has_unserved(session.channel, last) else end
+
+    def _has_unserved(self, channel: Channel, last: int) -> bool:
+        """Return whether this tick has delivered an entry, up to the position `last`, that the host has yet to get."""
+        return self._served_to != last and (
+            channel in self._addressed
+            or any(channel in self._subscriptions.subscribers(topic) for topic in self._topic_positions)
+            or bool(self.station.table.broadcasts(self._served_to, last))
+        )
 
     def sent_to(self, record: Record) -> int:
         """Return the last position sent in the record's newest session, or an upper bound after a crash."""

@@ -24,6 +24,14 @@ class BacklogMark:
         self.end: int | None = None
         """The lowest position that such an answer has named."""
 
+    @classmethod
+    def confirming(cls, session: Session) -> BacklogMark:
+        """Return a mark that is answered once the station has all acknowledgements so far. It may have them already."""
+        mark = cls(session)
+        if session.is_confirmed:
+            mark._pongs = session.pongs
+        return mark
+
     def update(self) -> bool:
         """Read the session's last PONG. Return whether a PING that was sent after the moment has been answered."""
         session = self._session

@@ -277,9 +277,11 @@ class AgentCore:
         self._session.liveness.expect_messages(self._now, duration)
 
     def probe(self) -> None:
-        """Send a PING, unless one is outstanding, to find the end of the backlog; see `backlog.py`."""
-        if self._attachment.phase is Phase.OPEN and not self._session.liveness.awaits_pong:
-            self._session.ping()
+        """Send a PING to find the end of the backlog (`backlog.py`), unless one is outstanding or it is too early."""
+        session = self._session
+        is_held_back = session.liveness.awaits_pong or session.is_handling_first_messages
+        if self._attachment.phase is Phase.OPEN and not is_held_back:
+            session.ping()
 
     # ---- the application ----
 

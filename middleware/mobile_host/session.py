@@ -70,6 +70,8 @@ ITEM_HEADER_MAX = 256
 """The most bytes that a station's window counts for a message beside its body."""
 ACK_WITH_DATA_INTERVAL = 100 * MS
 """An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange."""
+FIRST_MESSAGES_WAIT = SECOND
+"""The longest time for which a drain's first PING waits for the messages that accompany WELCOME to be acknowledged."""
 DEADLINE_CAPPED = (
     "a deadline of {:g} s exceeds the group's live-delta of {:g} s, and a live message never waits for its recipient; "
     "for a message that should wait for a limited time, pass ttl instead"
@@ -113,6 +115,10 @@ class Session:
         """The number of PONGs in this session."""
         self.backlog_end: int | None = None
         """The position that covers all that the station had for this host at its last PONG; None before one."""
+        self._first_messages_end = 0
+        """The last position of the MSG frames that accompanied WELCOME."""
+        self._is_last_report_ping = False
+        """Whether the last frame that has reported the cursor was a PING."""
         self.live_sent = 0
         self.live_dropped = 0
         self.options: LinkOptions | None = None
@@ -172,6 +178,7 @@ class Session:
         self.opened_at = self.now
         self.pongs = self.listing.sent = 0
         self.backlog_end = None
+        self._first_messages_end = frame.at if frame.sent is None else frame.sent
         self._epoch = frame.epoch
         self._refusals.clear()
         self._live_uplink = LiveUplink(self.now)
@@ -607,6 +614,17 @@ class Session:
             inbox.unacknowledged >= self.window or awaits_report or (has_more and self.is_window_tight)
         )
 
+    @property
+    def is_handling_first_messages(self) -> bool:
+        """Whether a drain should hold back its first PING, which can then also confirm its acknowledgements."""
+        return self.inbox.cursor < self._first_messages_end and self.now < self.opened_at + FIRST_MESSAGES_WAIT
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether a PING has reported all acknowledgements, and has been answered."""
+        is_unreported = self.inbox.unreported or self.inbox.resume.is_unreported
+        return self.is_open and self._is_last_report_ping and not (is_unreported or self.liveness.awaits_pong)
+
     def ack(self, token: int) -> None:
         """Acknowledge all deliveries up to `token`. Raises LocalProtocolError."""
         self.inbox.ack(token)
@@ -615,6 +633,7 @@ class Session:
     def ping(self, timeout: int | None = None, login: bytes = b"") -> None:
         """Send PING; `timeout` (microseconds) in place of the usual one. `login` is a new pass."""
         self._cursor_reported()
+        self._is_last_report_ping = True
         self.listing.sent = self.listing.due(self.outbox.first_unacked)
         self._effects.send(Ping(self._epoch, self.inbox.cursor, self.inbox.resume.report(), self.listing.sent, login))
         self._live_uplink.pinged(self.now)
@@ -702,6 +721,7 @@ class Session:
         self.inbox.unreported = self.inbox.unreported_bytes = 0
         self.liveness.ack_at = NEVER
         self._cursor_dirty = True
+        self._is_last_report_ping = False
 
     def _send_data(self, numbers: Collection[int]) -> None:
         epoch, send = self._epoch, self._effects.send

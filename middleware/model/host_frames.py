@@ -319,6 +319,8 @@ class Welcome:
     is_alone: bool = False
     """Whether the group has no other member. The station then ends the session before one joins and copies its store,
     so the agent need not sync `ResumeToken.past` before a delivery."""
+    sent: int | None = None
+    """The last position of the MSG frames that accompany this WELCOME; None if there are none, or it is not stated."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -279,6 +279,8 @@ class StationCore:
                 station.out += self.live.tagged(batches)
             self.uplink.flush()
             self.live.flush()
+            if self.sessions.welcomes:
+                self.sessions.announce_first_frames()
             if self.downlink.receivers:
                 self.uplink.prove_deliveries()
             self.bodies.run_timers(declare_lost=False)

@@ -237,6 +237,7 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     ),
     "welcome-lifetimes": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, lifetimes=True, live_delta=500_000),
     "welcome-alone": hf.Welcome((1, 7), 9, 40, False, 17, 262_144, 512, lifetimes=True, is_alone=True),
+    "welcome-sent": hf.Welcome((1, 7), 9, 40, False, -4, 262_144, 512, lifetimes=True, sent=0),
     "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
     "msg-token": hf.Msg(
         70_000, 70_009, ((70_004, BROADCAST),), ((70_004, 1, 13), (70_004, 5, 900), (70_009, 5, 905)), WALL

@@ -291,7 +291,7 @@ DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
         _ABSENT,
         _ENDED,
         NATURAL,
-        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL, FLAG),
+        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL, FLAG, optional(POSITION)),
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),

@@ -23,7 +23,7 @@ from roamcast.middleware.model.settings import SECOND
 
 
 class Visit:
-    """One PING finds the end of the backlog, and another confirms that the station has the acknowledgement."""
+    """A PING finds the end of the backlog. Another follows only if the first has not carried every acknowledgement."""
 
     def __init__(self) -> None:
         self._backlog: BacklogMark | None = None
@@ -33,7 +33,7 @@ class Visit:
         """Take the next step in an open session, and return whether the phone may leave."""
         self._backlog = self._backlog or BacklogMark(core.session)
         if self._confirmation is None and self._backlog.update() and self._backlog.is_acknowledged:
-            self._confirmation = BacklogMark(core.session)
+            self._confirmation = BacklogMark.confirming(core.session)
         if not (self._confirmation or self._backlog).update():
             core.probe()
             return False

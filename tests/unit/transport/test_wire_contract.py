@@ -98,7 +98,7 @@ def complete_vector(rule: str) -> list[Any]:
     fields = ("lifetimes", "lifetime", "arrival", "properties", "proof", "lossy", "stored", "entries-acked", "tag")
     newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
     named = {"reset": "reset-number", "lan-packet": "lan-packet-step", "claims": "claims-aside", "rows": "rows-runs"}
-    named |= {"welcome": "welcome-alone", "ping": "ping-login", "pong": "pong-topics", "snapshot": "snapshot"}
+    named |= {"welcome": "welcome-sent", "ping": "ping-login", "pong": "pong-topics", "snapshot": "snapshot"}
     named["hello"] = "hello-login"
     name = named.get(rule) or rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))

@@ -32,9 +32,10 @@ export class BacklogWatch {
     if (!session || !this.isCatchingUp) return;
     if (this.mark?.session !== session) this.mark = new BacklogMark(host, session);
     const { inbox, liveness } = host;
-    const probe = () => this.driver.run((core) => core.session?.probe());
+    const probe = () => this.driver.run((core) => core.session?.askForBacklog());
     if (!this.mark.isAnswered) {
-      if (!liveness.awaitsPong) probe();
+      if (session.isHandlingFirstMessages) this.prober.set(PROBE_MS, probe);
+      else if (!liveness.awaitsPong) probe();
     } else if (this.mark.isAcknowledged && !inbox.hasOlderEntries && !acknowledgements.parking.events.size) {
       this.currentIn = session;
       this.caughtUp.emit();

@@ -93,7 +93,7 @@ export class DrainProgress {
       }
       if (!acknowledgements.isFinishedThrough(this.awaited)) return "take";
       this.isFlushed = flushCondition(this.driver);
-      this.confirmation = new BacklogMark(host, session);
+      this.confirmation = new BacklogMark(host, session, session.isConfirmed);
     }
     this.isComplete = this.isAnswered(this.confirmation) && (this.isPassive ? this.isFlushed() : !host.outbox.size);
     return this.isComplete ? "end" : "wait";
@@ -113,6 +113,6 @@ export class DrainProgress {
   }
 
   private probe(): void {
-    this.driver.run((core) => core.session?.probe());
+    this.driver.run((core) => core.session?.askForBacklog());
   }
 }

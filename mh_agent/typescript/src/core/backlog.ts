@@ -10,11 +10,13 @@ export class BacklogMark {
   private readonly pongsNeeded: number;
   private end: number | null = null;
 
+  /** With `isAnswered`, the last PONG counts. */
   constructor(
     private readonly host: Host,
     readonly session: Session,
+    isAnswered = false,
   ) {
-    this.pongsNeeded = session.pongs.count + (host.liveness.awaitsPong ? 2 : 1);
+    this.pongsNeeded = session.pongs.count + (isAnswered ? 0 : host.liveness.awaitsPong ? 2 : 1);
   }
 
   /** Whether a PING that was sent after the moment has been answered. */

@@ -31,6 +31,8 @@ const ACK_WITH_DATA_INTERVAL = 100 * MS;
 const LIVE_BACKLOG = 2 * SECOND;
 /** The most bytes that a station's window counts for a message beside its body. */
 const ITEM_HEADER_MAX = 256;
+/** The longest time for which a drain's first PING waits for the messages that accompany WELCOME to be acknowledged. */
+const FIRST_MESSAGES_WAIT = SECOND;
 const LOST = "frame lost";
 
 export class Session {
@@ -42,6 +44,7 @@ export class Session {
   private ackWithDataAt = 0;
   /** The query of the last PING. */
   private query = 0;
+  private isLastReportPing = false;
   private readonly livePause = new PingBarrier();
   private readonly liveUplink: LiveUplink;
 
@@ -82,6 +85,17 @@ export class Session {
     const { cursor, pages } = this.host.inbox;
     const hasMore = pages.isAwaited || (this.pongs.end ?? -NEVER) > cursor.received;
     return entries >= this.welcome.windowEntries || (hasMore && this.isWindowTight(entries, bytes));
+  }
+
+  /** Whether a drain should hold back its first PING, which can then also confirm its acknowledgements. */
+  get isHandlingFirstMessages(): boolean {
+    const { inbox, context } = this.host;
+    return inbox.cursor.position < (this.welcome.sent ?? -NEVER) && context.now < this.openedAt + FIRST_MESSAGES_WAIT;
+  }
+
+  /** Whether a PING has reported all acknowledgements, and has been answered. */
+  get isConfirmed(): boolean {
+    return this.isLastReportPing && !this.hasUnreported && !this.host.liveness.awaitsPong;
   }
 
   get nextDeadline(): number {
@@ -257,6 +271,11 @@ export class Session {
     if (!this.host.liveness.awaitsPong) this.ping();
   }
 
+  /** Ask where the backlog ends, unless a PING is outstanding or it is too early. */
+  askForBacklog(): void {
+    if (!this.isHandlingFirstMessages) this.probe();
+  }
+
   detach(): void {
     if (this.hasUnreported) this.report("ack");
     this.host.context.send({ type: "detach", epoch: this.welcome.epoch });
@@ -300,6 +319,7 @@ export class Session {
   private report(type: "ack" | "ping", login = EMPTY): void {
     const { context, inbox, liveness, listing } = this.host;
     this.ackAt = NEVER;
+    this.isLastReportPing = type === "ping";
     const position = { epoch: this.welcome.epoch, cursor: inbox.cursor.report(), acked: inbox.token.report() };
     if (type === "ack") {
       context.send({ type, ...position });

@@ -137,6 +137,7 @@ const READERS: Record<number, (e: Elements) => DownFrame> = {
     lifetimes: e.optional(flag, false),
     liveDelta: e.optional(natural, 0),
     isAlone: e.optional(flag, false),
+    sent: e.optional(nullable(position), null),
   }),
   9: readMsg,
   10: (e) => ({

@@ -158,6 +158,8 @@ export interface Welcome {
   lifetimes: boolean;
   liveDelta: number;
   isAlone: boolean;
+  /** The last position of the MSG frames that accompany it; null if there are none, or it is not stated. */
+  sent: number | null;
 }
 
 /** The positions in `entries` and `skipped`, and the numbers in `skipped`, are absolute. */

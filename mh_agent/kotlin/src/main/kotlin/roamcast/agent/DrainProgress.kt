@@ -80,7 +80,7 @@ internal class DrainProgress(private val driver: Driver, private val timeout: Lo
     private fun confirmationOf(backlog: BacklogMark): BacklogMark? {
         if (isAnswered(backlog) && isHandled(backlog)) {
             queued = driver.receipts.ofOutbox(driver.core)
-            confirmation = BacklogMark(host, backlog.session)
+            confirmation = BacklogMark(host, backlog.session, backlog.session.isConfirmed)
         } else if (awaited == null) {
             keepProbing(backlog)
         }
@@ -93,14 +93,14 @@ internal class DrainProgress(private val driver: Driver, private val timeout: Lo
     }
 
     private fun isAnswered(mark: BacklogMark): Boolean {
-        if (!mark.isAnswered) mark.session.probe()
+        if (!mark.isAnswered) mark.session.askForBacklog()
         return mark.isAnswered
     }
 
     private fun keepProbing(backlog: BacklogMark) {
         while (driver.hasReached(nextProbe)) {
             nextProbe = driver.now + PROBE_INTERVAL
-            if (host.inbox.buffer.isEmpty()) backlog.session.probe()
+            if (host.inbox.buffer.isEmpty()) backlog.session.askForBacklog()
         }
     }
 }

@@ -3,10 +3,14 @@ package roamcast.core
 /**
  * The end of what waits for the host at one moment of a session, although new messages keep arriving.
  *
- * The answer to a later PING names a position that covers it.
+ * The answer to a later PING names a position that covers it. With `isAnswered`, the last PONG counts.
  */
-internal class BacklogMark(private val host: Host, val session: Session) {
-    private val pongsNeeded = session.pongs.count + if (host.liveness.awaitsPong) 2 else 1
+internal class BacklogMark(private val host: Host, val session: Session, isAnswered: Boolean = false) {
+    private val pongsNeeded = session.pongs.count + when {
+        isAnswered -> 0
+        host.liveness.awaitsPong -> 2
+        else -> 1
+    }
     private var end: Long? = null
 
     /** Whether a PING that was sent after the moment has been answered. */

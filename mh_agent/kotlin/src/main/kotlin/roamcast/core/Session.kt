@@ -38,6 +38,9 @@ private const val LIVE_BACKLOG = 2 * SECOND
 
 /** The most bytes that a station's window counts for a message beside its body. */
 private const val ITEM_HEADER_MAX = 256L
+
+/** The longest time for which a drain's first PING waits for the messages that accompany WELCOME to be acknowledged. */
+private const val FIRST_MESSAGES_WAIT = SECOND
 private const val LOST = "frame lost"
 private const val NEVER_SENT = "$BAD_FRAME: a number that was never sent"
 
@@ -63,6 +66,7 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
 
     /** The query of the last PING. */
     private var query = 0L
+    private var isLastReportPing = false
     private var ackAt = NEVER
     private var ackWithDataAt = 0L
     private val livePause = PingBarrier()
@@ -94,6 +98,9 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
         val hasMore = inbox.pages.isAwaited || (pongs.end ?: Long.MIN_VALUE) > inbox.cursor.received
         return entries >= welcome.windowEntries || (hasMore && isWindowTight(entries, bytes))
     }
+
+    /** Whether a PING has reported all acknowledgements, and has been answered. */
+    val isConfirmed: Boolean get() = isLastReportPing && !hasUnreported && !liveness.awaitsPong
 
     val nextDeadline: Long get() = minOf(liveness.overAt, liveness.nextPing, ackAt)
 
@@ -237,6 +244,7 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
     fun ping(timeout: Long? = null, login: ByteArray = EMPTY) {
         query = host.listing.due
         report { epoch, cursor, acked -> Ping(epoch, cursor, acked, query, login) }
+        isLastReportPing = true
         liveUplink.pinged(context.now)
         liveness.pinged(outbox.size > 0 || inbox.unacknowledged > 0, timeout)
     }
@@ -244,6 +252,12 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
     /** Sends a PING, unless one is outstanding. */
     fun probe() {
         if (!liveness.awaitsPong) ping()
+    }
+
+    /** Asks where the backlog ends. The first PING is held back, so that it can also confirm the acknowledgements. */
+    fun askForBacklog() {
+        val isFirstHandled = inbox.cursor.position >= (welcome.sent ?: welcome.at)
+        if (isFirstHandled || context.now >= openedAt + FIRST_MESSAGES_WAIT) probe()
     }
 
     fun detach() {
@@ -285,6 +299,7 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
 
     private fun sendAck() {
         report(::Ack)
+        isLastReportPing = false
         liveness.pings.recordAnswer()
     }
 

@@ -53,6 +53,7 @@ private fun Elements.welcome() = Welcome(
     lifetimes = optionalFlag(),
     liveDelta = optionalNatural(),
     isAlone = optionalFlag(),
+    sent = optional(null) { nullable { long() } },
 )
 
 private fun Elements.pong() = Pong(

@@ -181,6 +181,7 @@ internal data class LiveFlow(val paused: Boolean) : UpFrame
 
 internal data class RetainedAck(val epoch: Long, val page: Long) : UpFrame
 
+/** [sent] is the last position of the MSG frames that accompany it; null if there are none, or it is not stated. */
 internal data class Welcome(
     val version: Version,
     val epoch: Long,
@@ -200,6 +201,7 @@ internal data class Welcome(
     val lifetimes: Boolean = false,
     val liveDelta: Long = 0,
     val isAlone: Boolean = false,
+    val sent: Long? = null,
 ) : DownFrame
 
 /** [entries] pairs each item with its position. All positions, and the numbers in [skipped], are absolute. */
