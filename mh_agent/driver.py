@@ -289,6 +289,7 @@ class Driver:
                 # This is read before the call adds its own messages. Otherwise a lone message would be held back,
                 # although no confirmation is on its way that would end the wait.
                 has_unconfirmed = submits and bool(self.core.session.outbox.entries)
+                self.core.session.may_extend_frame = submits and not is_nested and self._pending.may_replace_last
                 result = call(self.core)
                 if effects := self.core.flush():
                     has_added = self._perform(effects, submits)
@@ -591,9 +592,8 @@ class Driver:
             waiting = len(pending)
             if keep_running := not self.stopped:
                 self._run_core(now, events, frames, lost)
-            pending.syncing, pending.sync_due = pending.sync_due, False
             # The sync below covers only the messages that are written by this point. Calls may add more while it runs.
-            ready = len(pending)
+            ready = pending.begin_sync()
             changes = pending.changes_requested
             # Frames that wait for further messages stay only if this turn has changed nothing. A frame from the station
             # may be the confirmation that they wait for, and a new effect of the core must not be delayed with them.

@@ -7,6 +7,8 @@ Frames normally leave at the end of the call that produced them. They wait
 - for further messages, while the application sends in quick succession and an earlier message is unconfirmed, as in
   Nagle's algorithm. Messages that leave together share a frame, a commit at the station and a confirmation.
   `Agent.flush` and `Receipt.wait` end this wait.
+
+While a message waits, the core may replace its frame by a pack that also has the next messages.
 """
 
 from __future__ import annotations
@@ -15,11 +17,12 @@ from typing import Final
 
 from roamcast.mh_agent.network.uplink_queue import LiveLoad
 from roamcast.middleware.mobile_host.effects import Connect, Disconnect, SendLive, SendUp
+from roamcast.middleware.model.host_frames import Data, TopicData
 from roamcast.middleware.model.settings import MS
 
 HOLD: Final = 10 * MS
 """The longest wait for further messages, and the longest pause between two that counts as quick succession."""
-HELD_FRAMES_MAX: Final = 24
+HELD_MESSAGES_MAX: Final = 24
 
 NetworkEffect = Connect | Disconnect | SendUp
 
@@ -41,6 +44,12 @@ class PendingEffects:
         """The end of the wait for further messages; None unless the frames wait only for that."""
         self._effects: list[NetworkEffect] = []
         self._submitted_at = -HOLD
+        self._messages = 0
+        """The messages that were added since no effect was waiting."""
+        self._last_number = 0
+        """The highest sequence number among them."""
+        self.may_replace_last = False
+        """Whether the last effect is the frame of a message or pack that `add` can still replace by a longer pack."""
 
     def __len__(self) -> int:
         return len(self._effects)
@@ -55,8 +64,24 @@ class PendingEffects:
         """Whether the network thread must act before anything can leave."""
         return self.sync_due or self.is_changing_connection
 
+    def begin_sync(self) -> int:
+        """Note that the network thread takes over a due sync. Return the number of effects that may leave after it."""
+        self.syncing, self.sync_due = self.sync_due, False
+        if self.syncing:  # a longer pack would need another sync
+            self.may_replace_last = False
+        return len(self._effects)
+
     def add(self, effect: NetworkEffect) -> None:
-        """Append an effect."""
+        """Append an effect, unless it is a pack that takes the place of a shorter one."""
+        if type(effect) is SendUp and isinstance(frame := effect.frame, (Data, TopicData)):
+            may_overlap = frame.count > 1 and frame.number - frame.count < self._last_number
+            self._last_number = max(self._last_number, frame.number)
+            self._messages += frame.count
+            if may_overlap and self._replace(effect, frame):
+                return
+            self.may_replace_last = True
+        else:
+            self.may_replace_last = False
         self._effects.append(effect)
         if type(effect) is SendUp:
             return
@@ -66,11 +91,21 @@ class PendingEffects:
         else:
             self.changes_requested += 1
 
+    def _replace(self, effect: SendUp, pack: Data | TopicData) -> bool:
+        start = pack.epoch, pack.number - pack.count
+        for index in reversed(range(len(self._effects))):  # a signal handler may have added effects behind it
+            old = getattr(self._effects[index], "frame", None)
+            if isinstance(old, (Data, TopicData)) and (old.epoch, old.number - old.count) == start:
+                self._effects[index] = effect
+                self._messages -= old.count
+                return True
+        return False
+
     def hold(self, now: int, behind_unconfirmed: bool) -> bool:
         """Record that messages were submitted. Return whether their frames should wait for further ones."""
         is_quick = now - self._submitted_at < HOLD
         self._submitted_at = now
-        if not (behind_unconfirmed and is_quick and len(self._effects) < HELD_FRAMES_MAX):
+        if not (behind_unconfirmed and is_quick and self._messages < HELD_MESSAGES_MAX):
             return False
         self.held_until = self.held_until or now + HOLD
         return now < self.held_until
@@ -79,6 +114,9 @@ class PendingEffects:
         """Remove and return the first `count` effects."""
         effects, self._effects = self._effects[:count], self._effects[count:]
         self.held_until = None
+        if not self._effects:
+            self._messages = self._last_number = 0
+            self.may_replace_last = False
         if self.live:
             for effect in effects:
                 if isinstance(effect, SendLive):

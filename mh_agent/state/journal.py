@@ -24,6 +24,7 @@ from roamcast.middleware.mobile_host.inbox import Entry
 from roamcast.middleware.mobile_host.lifetimes import Lifetime
 from roamcast.middleware.model.delivery_log import GAP, GIVEN, HEARD, LOST, SENT, SKIPPED
 from roamcast.middleware.model.host_frames import DownFrame, LiveMsg
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.rows import Item, Kind, MessageId
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.segment.files import SegmentFolder
@@ -139,7 +140,8 @@ class JournalingCore(AgentCore):
         place = (inbox.last_epoch, inbox.delivered_position)
         delivery = super().take()
         if isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
-            values = (*delivery.place, *delivery.id, delivery.incarnation32, delivery.number)
+            slot, n = delivery.id
+            values = (*delivery.place, slot, n % ID_STEP, delivery.incarnation32, delivery.number)
             self._unacknowledged.append((delivery.token, GIVEN, values))
         elif isinstance(delivery, do.LiveDelivered):
             self._record_live(delivery)
@@ -170,16 +172,17 @@ class JournalingCore(AgentCore):
     def _record(self, event: str, *values: Any) -> None:
         self._tick_events.append((event, _wall(), values))
 
-    def _record_skipped(self, entry: Entry, item: Item) -> None:
-        """Record an expired message at its place in the stream, once it is acknowledged."""
+    def _record_skipped(self, entry: Entry, item: Item, numbers: range) -> None:
+        """Record expired messages at their place in the stream, once they are acknowledged."""
         if entry.retained:
             return
-        given = (entry.last_epoch, entry.position, item.slot, item.n, item.incarnation32, item.number)
-        for event, values in ((GIVEN, given), (SKIPPED, (item.slot, item.n))):
-            if entry.acked:
-                self._record(event, *values)
-            else:
-                self._unacknowledged.append((entry.token, event, values))
+        for number in numbers:
+            given = (entry.last_epoch, entry.position, item.slot, item.n, item.incarnation32, number)
+            for event, values in ((GIVEN, given), (SKIPPED, (item.slot, item.n))):
+                if entry.acked:
+                    self._record(event, *values)
+                else:
+                    self._unacknowledged.append((entry.token, event, values))
 
     def _record_live(self, live: do.LiveDelivered) -> None:
         """Record a live delivery (the event `heard`). It needs no acknowledgement, but follows earlier deliveries."""

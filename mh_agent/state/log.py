@@ -28,7 +28,7 @@ from typing import Any, Final, Protocol, cast
 from roamcast.mh_agent.state.file import RESERVE_BYTES, NoRoom, StateDeleted, StateFile
 from roamcast.middleware.mobile_host.errors import StateError
 from roamcast.middleware.mobile_host.key_table import ROW
-from roamcast.middleware.mobile_host.optional_facts import Expiring, Keyed
+from roamcast.middleware.mobile_host.optional_facts import Expiring, Keyed, Packed
 from roamcast.middleware.mobile_host.state import (
     Acked,
     AgentImage,
@@ -38,6 +38,7 @@ from roamcast.middleware.mobile_host.state import (
     Stamped,
     Unparked,
     from_plain,
+    shorten_packs,
     to_plain,
 )
 from roamcast.middleware.model.rows import Vector
@@ -238,11 +239,13 @@ class StateLog:
             self._current.outbox.pop(number, None)
             self._current.timestamps.pop(number, None)
             self._current.lifetimes.pop(number, None)
+        shorten_packs(self._current.packs, first - 1)
         self._current.keys.withdraw(self._current.incarnation & 0xFFFFFFFF, first)
         self._current.highest = first - 1
         self._current.highest_sent = min(self._current.highest_sent, first - 1)
-        if self._missed is not None:  # the tick of a submission stamps only its own messages
-            self._missed = [fact for fact in self._missed if not isinstance(fact, Queued | Stamped | Expiring | Keyed)]
+        if self._missed is not None:  # the tick of a submission stamps and packs nothing without its own messages
+            own = Queued | Stamped | Expiring | Keyed | Packed
+            self._missed = [fact for fact in self._missed if not isinstance(fact, own)]
 
     def repair(self) -> bool:
         """Try to rewrite the store after a failed write. Return whether it holds the current state."""

@@ -243,7 +243,7 @@ class Expiry:
         messages, size = backlog_size(station, record)
         logged = max(record.stream.acked_cursor, station.table.first_logged - 1)
         for pending in pending_entries(station, from_acknowledged(station, record), logged, with_presence=False):
-            messages, size = messages + 1, size + pending[1].size
+            messages, size = messages + pending[1].count, size + pending[1].size
         if messages or even_if_empty:
             name, level = station.name_of(record.host_id.number), "warning" if messages else "info"
             station.notice(level, "backlog-discarded", host=name, messages=messages, bytes=size, cause=cause)

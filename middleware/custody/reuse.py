@@ -9,6 +9,9 @@ their content. They are concurrent with it, and so neither settled nor deleted. 
 message, so the station searches the concurrent entries, and the entry's stream waits while that takes several ticks.
 The search leaves an index of what it has read, for the stream's further entries.
 
+Two entries of one copy of a state have the same numbers or none in common, because an agent never cuts a pack again.
+Entries that overlap otherwise are therefore twins, whatever they contain.
+
 A twin is delivered like any message. Its sender must continue as a new incarnation, and a host that gets both messages
 is notified of a gap, because its application may drop the second one as a repeat.
 
@@ -19,8 +22,8 @@ forgotten entry is not the sender's; see `SentBefore`.
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left
-from collections.abc import Callable, Collection
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 from zlib import crc32
@@ -72,23 +75,23 @@ class _Index:
 
     start: int
     end: int
-    senders: dict[tuple[int, int], tuple[array[int], array[int]]] = field(default_factory=dict)
-    """By incarnation, its sequence numbers and the numbers of their entries. In one stream, both ascend."""
+    senders: dict[tuple[int, int], tuple[array[int], array[int], array[int]]] = field(default_factory=dict)
+    """By incarnation, the first and last sequence number of each entry, and its `n`. In one stream, all ascend."""
 
     def add(self, row: Row) -> None:
         """Add the stream's next message."""
         if (sender := (row.host, row.incarnation)) not in self.senders:
-            self.senders[sender] = array("Q"), array("Q")
-        numbers, entries = self.senders[sender]
-        numbers.append(row.number)
+            self.senders[sender] = array("Q"), array("Q"), array("Q")
+        firsts, lasts, entries = self.senders[sender]
+        firsts.append(max(0, row.number - row.count + 1))
+        lasts.append(row.number)
         entries.append(row.n)
 
-    def find(self, row: Row) -> int | None:
-        """Return the number of the stream's entry with the key of `row`; 0 for none; None if it may be beyond `end`."""
-        numbers, entries = self.senders.get((row.host, row.incarnation), ((), ()))
-        if (at := bisect_left(numbers, row.number)) == len(numbers):
-            return None
-        return entries[at] if numbers[at] == row.number else 0
+    def find(self, row: Row) -> tuple[Sequence[int], bool]:
+        """Return the `n` of the entries that share a key with `row`, and whether none can lie beyond `end`."""
+        firsts, lasts, entries = self.senders.get((row.host, row.incarnation), ((), (), ()))
+        found = entries[bisect_right(lasts, row.number - row.count) : bisect_right(firsts, row.number)]
+        return found, bool(lasts) and lasts[-1] >= row.number
 
 
 class ReusedNumbers:
@@ -126,20 +129,24 @@ class ReusedNumbers:
             unfinished = []
             for slot in streams:
                 index = self._index(row.slot, slot)
-                if (n := index.find(row)) is None and index.end < origins[slot].delivered:
+                found, is_complete = index.find(row)
+                if not is_complete and index.end < origins[slot].delivered:
                     unfinished.append(slot)
-                elif n and (slot, n) not in station.duplicates and (earlier := station.table.find(slot, n)) is not None:
-                    if not self._differ(earlier, row):
-                        return []
-                    twins.append(earlier)
+                    continue
+                for n in found:
+                    if (slot, n) not in station.duplicates and (earlier := station.table.find(slot, n)) is not None:
+                        if not self._differ(earlier, row):
+                            return []
+                        twins.append(earlier)
             if unfinished and self._budget <= 0:
                 return None
             for slot in unfinished:
                 self._extend(self.indexes[row.slot, slot], slot)
             streams = unfinished
         incarnation, first_lost, last_lost = station.registry.state(row.host).lost
-        is_lost = incarnation == row.incarnation and first_lost <= row.number <= last_lost
-        return [row] if is_lost and not twins else twins
+        is_lost = incarnation == row.incarnation and first_lost <= row.number < last_lost + row.count
+        has_new_numbers = row.number > station.registry.delivered.get((row.host, row.incarnation), 0)
+        return [row] if (is_lost or has_new_numbers) and not twins else twins
 
     def _excluded(self, origin: int, slot: int) -> int:
         """Return the number up to which the stream `slot` has no entry with the key of a further entry of `origin`."""
@@ -173,6 +180,8 @@ class ReusedNumbers:
 
     def _differ(self, one: Row, other: Row) -> bool:
         """Return whether two entries with one key are known to be different messages."""
+        if (one.number, one.count) != (other.number, other.count):
+            return True
         if one.kind is not Kind.REFUSED and other.kind is not Kind.REFUSED:
             parts = zip(self._content(one), self._content(other), strict=True)
             return any(a != b and a is not None and b is not None for a, b in parts)
@@ -207,8 +216,13 @@ class ReusedNumbers:
         station.notice("warning", "host-reused-number", host=station.name_of(row.host), number=row.number)
         writes: list[Write] = []
         if (state := registry.states.get(row.host)) is not None:
-            known = state.reused_by(row.incarnation) or [row.number]
-            reused = Reused(row.incarnation, min(known[0], row.number), max(known[-1], row.number))
+            known = state.reused_by(row.incarnation)
+            ends = [
+                *known[:1],
+                *known[-1:],
+                *(n for one in (row, *twins) for n in (one.number - one.count + 1, one.number)),
+            ]
+            reused = Reused(row.incarnation, min(ends), max(ends))
             others = [one for one in state.reused if one.incarnation != row.incarnation]
             writes.append(registry.put(replace(state, reused=(*others, reused)[-NUMBERS_KEPT:])))
         # Suppose that the forgotten messages go up to number 9, and that the sender has just queued its new message 3.

@@ -45,6 +45,7 @@ from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.contenders import after_session
 from roamcast.middleware.state.host_rules import join_payload
 from roamcast.middleware.state.log_events import log_ended, log_session, unacked_events
+from roamcast.middleware.state.quotas import pack_limits
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.refusals import skipped_refusals
 from roamcast.middleware.state.session import HostSession, Pages, SentBefore
@@ -302,6 +303,7 @@ class Sessions:
             lifetimes=True,
             live_delta=settings.live_delta,
             is_alone=self.is_alone,
+            pack_limits=pack_limits(station, record.host_id.number),
         )
 
     @property

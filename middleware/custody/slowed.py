@@ -101,20 +101,20 @@ class SlowedSenders:
     def holds(self, session: HostSession, frame: Data | TopicData) -> bool:
         """Take over a message that must wait, or that follows one. Return False if the caller must handle it now."""
         station = self.station
-        queue = self._queue_of(session.channel)
+        queue, first = self._queue_of(session.channel), frame.number - frame.count + 1
         if queue is None:
-            is_next = frame.number == station.registry.accepted(session.host_id) + 1
+            is_next = first == station.registry.accepted(session.host_id) + 1
             if not is_next or (setting := self._cause_of_delay(session, frame)) is None:
                 return False
-            queue = _Queue(session, frame.number, setting, station.now)
+            queue = _Queue(session, first, setting, station.now)
             self.queues[session.channel] = queue
             self._quotas.report(session.host_id.number, "slowed", setting)
             self._schedule(queue, self._quotas.allowed_at(session.host_id.number))
         size = len(frame.body) + MESSAGE_OVERHEAD
         has_room = queue.size + size <= SESSION_BYTES_MAX and self.size + size <= STATION_BYTES_MAX
-        if frame.number == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
+        if first == queue.next_number and not queue.has_overflowed and (has_room or not queue.messages):
             queue.messages.append(frame)
-            queue.next_number += 1
+            queue.next_number += frame.count
             queue.size += size
             self.size += size
         elif frame.number >= queue.next_number:

@@ -1,7 +1,7 @@
 """The frames that a host sends: messages, acknowledgements, pings and the end of a session.
 
 A message with the next sequence number always becomes a log entry, even if it is refused. The refusal then has a place
-in the host's stream, and a replay gives the same answer.
+in the host's stream, and a replay gives the same answer. A pack (`model.packs`) is accepted or refused as a whole.
 
 With two copies, an entry is delivered in a later tick than it was stored: the one that learns of its second copy. The
 message is safe by then, and that tick's commit only adds its position, so the UACK goes ahead of the commit.
@@ -24,6 +24,7 @@ from roamcast.middleware.custody.slowed import SlowedSenders
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.live.service import Live
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.catch_up import PROVISIONAL_PERMISSION
 from roamcast.middleware.model.delivery_log import ACK
 from roamcast.middleware.model.effects import Channel, Effect, SendHost
@@ -32,6 +33,7 @@ from roamcast.middleware.model.host_frames import (
     EXPIRED,
     EXPIRED_REFUSAL,
     JOINED_AT,
+    PACKS_VERSION,
     Ack,
     Data,
     DataRun,
@@ -45,6 +47,7 @@ from roamcast.middleware.model.host_frames import (
     Ping,
     Pong,
     Progress,
+    Refused,
     Rejected,
     RetainedAck,
     Seen,
@@ -53,7 +56,7 @@ from roamcast.middleware.model.host_frames import (
     Uack,
     UpFrame,
 )
-from roamcast.middleware.model.payloads import MARKER, body_of, counted_size
+from roamcast.middleware.model.payloads import MARKER, body_of
 from roamcast.middleware.model.rows import (
     CLOCK_MAX,
     FAMILIES_FROM,
@@ -103,6 +106,12 @@ UNKNOWN_OR_FORBIDDEN = (
 )
 ONLY_DIRECT = b"only a direct message can ask for an arrival report, because any other has no single recipient"
 MAY_NOT_ASK = b"no right to ask for an arrival report, which shows when a host is online (settings/may-see-presence)"
+ASKS_IN_PACK = b"a message that asks for an arrival report cannot be part of a pack"
+NO_PACKS = "this group still admits agents of Roamcast 0.6.0, which cannot read a pack; send the messages again"
+CANNOT_READ_PACKS = (
+    "a pack of messages waits for this host, and its agent cannot read one; upgrade the agent to Roamcast 0.7.0 or "
+    "later, which keeps its state and its messages"
+)
 _RETAINED, _MAIL = Kind.RETAINED, Kind.MAIL  # reading a member of an enum is slow
 
 _Content = tuple[Kind, int, bytes]
@@ -325,6 +334,12 @@ class Uplink:
         if self._uack:
             self._send_uacks()
 
+    def refuse_outdated(self) -> None:
+        """End the sessions whose streams have reached a pack that their agents cannot read."""
+        for channel in list(self.downlink.outdated):
+            record = self.station.channels[channel].record
+            self.sessions.end(record, Refused("version", CANNOT_READ_PACKS), "its agent cannot read packs")
+
     def _precede_echoes(self) -> None:
         """At a lone station, send the UACKs now, because its agents accept no own message before its UACK."""
         if self._uack and self.sessions.is_alone:
@@ -476,9 +491,9 @@ class Uplink:
         if self.backpressure.blocked_reason() is not None or session.wait_sent_at:
             self.backpressure.hold(session)
             return False
-        if frame.number != station.registry.accepted(session.host_id) + 1:
-            if frame.number < 1:
-                station.refuse(channel, "bad-number", f"sequence number {frame.number} is not positive")
+        if frame.number != station.registry.accepted(session.host_id) + frame.count:
+            if (first := frame.number - frame.count + 1) < 1:
+                station.refuse(channel, "bad-number", f"sequence number {first} is not positive")
             self._schedule_uack(session)  # a duplicate or a gap: acknowledge what is stored
             return False
         if not JOINED_AT <= frame.cursor <= self.places.sent_to(session):
@@ -500,15 +515,15 @@ class Uplink:
         """Return the entry's content according to the configuration, or make the message wait and return None."""
         station, host = self.station, session.host_id.number
         catch_up = station.catch_up
-        if (size := counted_size(frame.body)) > (limit := station.settings.message_bytes_max):
-            reason = f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
+        if (reason := self._exceeded_setting(frame)) is not None:
             kind, addressee, body = Kind.REFUSED, host, reason.encode()
         elif isinstance(frame, TopicData):
             kind, addressee, body = self._on_topic(session, frame)
         else:
             kind, addressee, body = self._addressed(session, frame, needs_check)
         if body.startswith(MARKER) and self._asks(body):
-            kind, addressee, body = self._with_request(host, (kind, addressee, body), needs_check)
+            content = self._with_request(host, (kind, addressee, body), needs_check)
+            kind, addressee, body = content if frame.count == 1 else (Kind.REFUSED, host, ASKS_IN_PACK)
         is_subscribing = isinstance(frame, TopicData) and frame.kind is Kind.SUB
         # A SUB repeats a subscription whose permission may exist only at another station, so a refusal could end a
         # valid one. If that station responds, the SUB waits for it. Otherwise it could be accepted and then ended,
@@ -532,6 +547,14 @@ class Uplink:
             if (setting := station.topics.denied_by(number, host, is_sending=not is_subscribing)) is not None:
                 self.quotas.report(host, "refused", setting)
         return kind, addressee, body
+
+    def _exceeded_setting(self, frame: Data | TopicData) -> str | None:
+        """Return why the group's settings rule out a message or pack, whoever sends it; None if they do not."""
+        settings = self.station.settings
+        limit = settings.message_bytes_max
+        if len(frame.body) > limit and (size := max(packs.sizes(frame.body, frame.count))) > limit:
+            return f"message body is too large: {size} bytes; settings/message-bytes-max is {limit}"
+        return NO_PACKS if frame.count > 1 and settings.lowest_version < PACKS_VERSION else None
 
     def _asks(self, payload: bytes) -> bool:
         """Return whether a message asks for an arrival report."""
@@ -565,7 +588,8 @@ class Uplink:
                 self.quotas.report(host, "slowed", refusal.setting)
             self._postpone(session, frame, needs_check)
             return None
-        self.quotas.charge(host, len(frame.body))
+        for size in packs.sizes(frame.body, frame.count):
+            self.quotas.charge(host, size)
         if refusal is None:
             return content
         self.quotas.report(host, "refused", refusal.setting)
@@ -595,6 +619,7 @@ class Uplink:
             topic=frame.topic if isinstance(frame, TopicData) and kind >= Kind.TOPIC else "",
             timestamp=timestamp,
             expires=expires if kind in MESSAGE_KINDS else 0,
+            count=frame.count,
         )
         if kind in REFUSAL_KINDS:
             # The refusal in the host's stream may wait behind a full window, which the UACK does not.
@@ -617,7 +642,7 @@ class Uplink:
         """Return whether entries that have yet to arrive could reverse the decision about a message."""
         station, host = self.station, session.host_id.number
         catch_up = station.catch_up
-        if counted_size(frame.body) > station.settings.message_bytes_max:
+        if self._exceeded_setting(frame) is not None:
             return True
         if isinstance(frame, TopicData):
             kind, addressee, _ = self._on_topic(session, frame)
@@ -654,7 +679,7 @@ class Uplink:
         limit = max(station.wall + TIMESTAMP_LEAD, station.hlc + TIMESTAMP_STEP)
         if frame.timestamp > limit:  # the agent may have followed the clock of its former station
             limit = self.live.skew.recent_clock() + TIMESTAMP_LEAD
-        return frame.timestamp if 0 < frame.timestamp <= limit else 0
+        return frame.timestamp if frame.count <= frame.timestamp <= limit else 0
 
     def _addressed(self, session: HostSession, frame: Data, needs_check: bool) -> _Content:
         """Return the content of the entry for a broadcast or direct message, which may be a refusal."""

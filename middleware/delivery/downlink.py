@@ -20,6 +20,7 @@ from roamcast.middleware.delivery.places import Place, Places
 from roamcast.middleware.delivery.retained import accompanying, begin_transfer, send_page
 from roamcast.middleware.delivery.subscriptions import Subscriptions
 from roamcast.middleware.model.effects import Channel, Deliver
+from roamcast.middleware.model.host_frames import PACKS_VERSION
 from roamcast.middleware.model.rows import FAMILIES_FROM, Kind, Row, SpoolItem, Vector, entry, is_wildcard, wildcard_of
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.session import HostSession, Transfer
@@ -58,6 +59,9 @@ class Downlink:
         self._by_host: dict[int, list[HostSession]] = {}
         """The sessions by host number. A host may still have a superseded one among them."""
         self._with_token: set[Channel] = set()
+        self._without_packs: set[Channel] = set()
+        self.outdated: dict[Channel, None] = {}
+        """The channels that get no further frame, because of a pack that their agents cannot read."""
         self.receivers: list[Sequence[Channel]] = []
         """The channels of each frame since `Uplink.prove_deliveries` last took them."""
         self._served_to = places.position
@@ -80,12 +84,16 @@ class Downlink:
         self._subscriptions.attach(session)
         if session.record.tokens:
             self._with_token.add(session.channel)
+        if session.version < PACKS_VERSION:
+            self._without_packs.add(session.channel)
 
     def remove(self, session: HostSession) -> None:
         """Stop serving a session. This brings `session.sent` up to date."""
         self.places.take(session.channel)
         self._subscriptions.detach(session.channel)
         self._with_token.discard(session.channel)
+        self._without_packs.discard(session.channel)
+        self.outdated.pop(session.channel, None)
         attached = self._by_host[session.host_id.number]
         attached.remove(session)
         if not attached:
@@ -276,6 +284,11 @@ class Downlink:
     def _emit(self, channels: Sequence[Channel], prev: int, last: int, entries: Entries) -> None:
         """Emit one frame, in two variants if only some of the channels have a resume token."""
         station = self.station
+        # Another station may have learnt before this one that the group no longer admits these agents.
+        if self._without_packs and any(holder.count > 1 for _, holder in entries):
+            self.outdated |= {channel: None for channel in channels if channel in self._without_packs}
+        if self.outdated:
+            channels = [channel for channel in channels if channel not in self.outdated]
         plain, with_token = self.by_token(channels)
         if plain:
             station.out.append(Deliver(plain, prev, last, entries))
@@ -390,19 +403,20 @@ class Downlink:
             return [], self.places.blocked
         idle = room == settings.window_entries
         entries: Entries = []
-        size = 0
+        messages = size = 0
         start = bisect_right(record.spool, session.sent, key=lambda spooled: spooled.position)
         spooled: Entries = [(one.position, one.item) for one in record.spool[start : start + room + 1]]
         spool_end = record.spool[-1].position if record.spool else session.sent
         after = max(session.sent, spool_end)
         for position, holder in chain(spooled, pending_entries(self.station, record, after, wanted=room + 1)):
             first = idle and not entries
-            if len(entries) >= room or (size + holder.size > room_bytes and not first):
+            if messages >= room or (size + holder.size > room_bytes and not first):
                 return entries, self.places.blocked
             if holder.lean:
                 self.bodies.fetch(record, position - 1)
                 return entries, self.places.awaiting
             entries.append((position, holder))
+            messages += 1 if first else holder.count  # as in `in_flight`
             size += holder.size
             if type(holder) is SpoolItem and holder.sub == (holder.slot, holder.n):
                 if is_wildcard(holder.topic):
@@ -412,18 +426,19 @@ class Downlink:
                 value = accompanying(self.station, record, holder.topic, holder.sub, logged_at)(holder.topic)
                 if value is not None:
                     entries.append((position, value))
+                    messages += 1
                     size += value.size
         return entries, None
 
     def _room(self, record: Record, sent: int) -> tuple[int, int]:
-        """Return the free space of the window of a host that has been sent position `sent`, in entries and bytes."""
+        """Return the free space of the window of a host that has been sent position `sent`, in messages and bytes."""
         settings = self.station.settings
         acked = record.stream.acked_cursor
         low = bisect_right(record.spool, acked, key=lambda one: one.position)
         high = bisect_right(record.spool, sent, key=lambda one: one.position)
         spooled = record.spool[low:high]
         after = max(acked, record.spool[-1].position if record.spool else acked)
-        entries = len(spooled)
+        entries = sum(one.item.count for one in spooled[1:]) + bool(spooled)
         size = sum(one.item.size for one in spooled)
         if sent > after:
             logged_entries, logged_size = in_flight(self.station, record, after, sent)
@@ -463,12 +478,13 @@ class Downlink:
 
     def _sweep(self, end: int) -> None:
         """Once per quarter of a window, take hosts that are a whole window behind out of the shared frames."""
-        window = self.station.settings.window_entries
-        if end < self._swept_at + max(1, window // 4):
+        window, packed = self.station.settings.window_entries, self.station.table.packed_between
+        if end - self._swept_at + packed(self._swept_at, end) < max(1, window // 4):
             return
         self._swept_at = end
         places = self.places
         unswept, self._unswept = self._unswept, {}
         for session in places.sharing(unswept):
-            if session.record.stream.acked_cursor < places.sent_to(session) - window:
+            acked, sent = session.record.stream.acked_cursor, places.sent_to(session)
+            if sent - acked + packed(acked, sent) > window:
                 places.serve(session.channel)

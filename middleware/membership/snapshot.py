@@ -222,7 +222,7 @@ class JoiningStation:
             return  # a late duplicate
         self._request = part.following
         self._is_complete = part.complete
-        self.rows += len(part.rows)
+        self.rows += sum(row.count for *_, row in part.rows)
         writes: list[Write] = [station.queues.append(part.rows)] if part.rows else []
         writes += [*map(PutDuplicate, part.duplicates), *map(PutHost, part.hosts), *map(PutHostState, part.host_states)]
         for value, kept in part.values:

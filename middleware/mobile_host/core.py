@@ -252,6 +252,7 @@ class AgentCore:
         if self._attachment.phase is not Phase.OPEN:
             self.suspend()
             return
+        self._session.send_queued()
         if self._session.inbox.unreported or self._session.inbox.resume.is_unreported:
             self._session.send_ack()
         self._effects.send(Detach(self._attachment.epoch))

@@ -136,6 +136,7 @@ class Delivered:
     token: int
     """The argument for `AgentCore.ack`, which also acknowledges all lower tokens."""
     id: MessageId
+    """The id of its entry, raised by `packs.ID_STEP` for each later message in its pack."""
     sender: str
     incarnation32: int
     number: int

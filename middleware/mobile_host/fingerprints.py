@@ -2,7 +2,7 @@
 
 A row is a message's id followed by its *fingerprint*, which a message and its resend have in common: the low 32 bits of
 the sender's incarnation, its sequence number, a checksum of topic and body, and the sender's name after its length. The
-agent makes and saves a row for every message, so a row is built once, in the form in which it is stored.
+agent makes and saves a row for every message or pack, so a row is built once, in the form in which it is stored.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ UNSTABLE_MAX: Final = 1_000
 """The number of rows that the state keeps. The oldest is forgotten first."""
 _HEAD: Final = struct.Struct(">HQIQIB")
 _ID: Final = struct.Struct(">HQ")
+_NUMBERS: Final = struct.Struct(">IQ")
+_CHECKSUM: Final = struct.Struct(">I")
 
 Unstable = deque[bytes]
 """The rows of the acknowledged messages that may exist at only one station, oldest first."""
@@ -45,6 +47,11 @@ def row_from(sender: str, incarnation32: int, number: int, checksum: int, slot: 
 def fingerprint_of(row: bytes) -> bytes:
     """Return the part of a row that does not change when its message is sent again."""
     return row[_ID.size :]
+
+
+def key_of(fingerprint: bytes) -> bytes:
+    """Return a fingerprint without its checksum."""
+    return fingerprint[: _NUMBERS.size] + fingerprint[_NUMBERS.size + _CHECKSUM.size :]
 
 
 def not_covered(rows: Iterable[bytes], vector: Vector) -> list[bytes]:

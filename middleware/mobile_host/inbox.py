@@ -30,6 +30,9 @@ cursor makes that acknowledgement durable, so after a crash the retained message
 The retained messages of a wildcard are outside the order too, but the cursor does not wait for them: see
 `retained_pages.py`.
 
+**Packs.** A pack is one entry, which is delivered and acknowledged with its last message. `open_packs.py` keeps track
+of the messages before that one.
+
 **Presence** that is outdated (`presence_order.py`) is skipped, and counts as acknowledged.
 
 **Expired messages** are skipped when their turn comes. Each is acknowledged with the delivery before it, and remembered
@@ -56,6 +59,7 @@ from roamcast.middleware.mobile_host.ended import EndedSubscriptions
 from roamcast.middleware.mobile_host.fingerprints import fingerprint_of, row_of
 from roamcast.middleware.mobile_host.lifetimes import StationClock
 from roamcast.middleware.mobile_host.live_age import LiveAge
+from roamcast.middleware.mobile_host.open_packs import OpenPack, OpenPacks, Part
 from roamcast.middleware.mobile_host.optional_facts import PresenceValue, Present
 from roamcast.middleware.mobile_host.presence_order import PresenceOrder
 from roamcast.middleware.mobile_host.repeats import Repeats
@@ -63,6 +67,7 @@ from roamcast.middleware.mobile_host.resume_token import TokenTracker
 from roamcast.middleware.mobile_host.retained_pages import RetainedPages, Transfer
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Fact, LateAck, Told, Unfinished
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.host_frames import Grant
 from roamcast.middleware.model.rows import (
     MESSAGE_KINDS,
@@ -72,6 +77,7 @@ from roamcast.middleware.model.rows import (
     Kind,
     MessageId,
     has_expired,
+    numbers_of,
 )
 
 PLAIN_KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
@@ -79,15 +85,17 @@ PLAIN_KINDS = frozenset({Kind.BROADCAST, Kind.MAIL, Kind.TOPIC})
 
 
 class Entry:
-    """The state of one message of the stream, or of a retained message, without its content."""
+    """The state of one message or pack of the stream, or of a retained message, without its content."""
 
     __slots__ = (
         "acked",
+        "count",
         "fingerprint",
         "last_epoch",
         "late",
         "n",
         "number",
+        "pack",
         "position",
         "presence",
         "retained",
@@ -102,6 +110,10 @@ class Entry:
     def __init__(self, slot: int, n: int, size: int, retained: bool = False) -> None:
         self.slot = slot
         self.n = n
+        self.count = 1
+        """The number of its messages."""
+        self.pack: OpenPack | None = None
+        """Set for a pack once its turn has come."""
         self.size = size
         """The bytes that it counts towards the next ACK."""
         self.number = 0
@@ -169,7 +181,7 @@ class Inbox:
         self.covered_late: list[MessageId] = []
         """Late acknowledgements that the next Acked fact removes."""
         self.unreported = 0
-        """Entries that the cursor has passed since the last ACK, PING or HELLO."""
+        """Messages that the cursor has passed since the last ACK, PING or HELLO."""
         self.unreported_bytes = 0
         self.seen = dict(image.seen)
         """Slot -> n: each message of that slot up to n is covered by the cursor, or was not for this host. Empty until
@@ -179,11 +191,18 @@ class Inbox:
         self._settings = settings
         self._buffer: deque[tuple[Entry, Item, bool]] = deque()
         """Buffered entries, each with its content and whether this host sent it."""
+        self._bodies: list[bytes] = []
+        """The payloads of the pack at the head of the buffer, once this session has delivered one of them."""
+        self._buffered_packed = 0
+        """By how many the undelivered messages exceed the buffered entries."""
         self._queue: deque[Entry] = deque()
         """The session's entries after the cursor, in order of position."""
+        self._queued_packed = 0
+        """By how many their messages exceed them."""
+        self._open_packs = OpenPacks(image.open_packs)
         self._dequeued = 0
         """The total number of entries that have left the buffer. It orders notices and live messages among them."""
-        self._delivered: deque[Entry | Notice] = deque()
+        self._delivered: deque[Entry | Part | Notice] = deque()
         """Deliveries that are not acknowledged, in order of tokens."""
         self._notices: deque[tuple[int, Notice]] = deque()
         """Undelivered notices, each with the value of `_dequeued` at which it is next."""
@@ -192,8 +211,9 @@ class Inbox:
         self._live_bytes = 0
         self._age = LiveAge()
         self.clock = StationClock()
-        self.on_skipped: Callable[[Entry, Item], None] | None = None
-        """Called with each expired message. Its entry is acknowledged, or has the token that will acknowledge it."""
+        self.on_skipped: Callable[[Entry, Item, range], None] | None = None
+        """Called with each expired entry, and the sequence numbers in it that the application does not get. The entry
+        is acknowledged, or has the token that will acknowledge it."""
         self.live_delivered = 0
         self.live_expired = 0
         """Live messages that were dropped, because they were too old or the buffer was full."""
@@ -234,22 +254,28 @@ class Inbox:
 
     @property
     def delivered_position(self) -> int:
-        """The last position delivered. A SUB counts even if its retained message is still buffered."""
+        """The last position delivered. A SUB counts without its retained message, and a pack from its first message."""
         if not self._buffer:
             return self.position
         first = self._buffer[0][0]
         if first.last_epoch != self.last_epoch:
             return self.cursor
-        return first.position if first.retained else first.position - 1
+        return first.position if first.retained or self._bodies else first.position - 1
 
     @property
     def buffered(self) -> int:
-        """The number of entries that were received and not delivered yet."""
-        return len(self._buffer)
+        """The number of events that were received and not delivered yet, without notices and live messages."""
+        return len(self._buffer) + self._buffered_packed
 
     @property
     def unacknowledged(self) -> int:
-        """The number of the session's entries after the cursor, and of a wildcard's outstanding retained messages."""
+        """The number of the session's unacknowledged messages, and of a wildcard's outstanding retained messages."""
+        pack = self._queue[0].pack if self._queued_packed else None
+        return self.unacknowledged_entries + self._queued_packed - (pack.acked if pack else 0)
+
+    @property
+    def unacknowledged_entries(self) -> int:
+        """The same as `unacknowledged`, with each pack counted as one."""
         return len(self._queue) + self.pages.unacknowledged
 
     @property
@@ -281,7 +307,8 @@ class Inbox:
     def drop_buffer(self) -> None:
         """Drop everything undelivered at the end of a session. The next session replays the durable messages."""
         self._live.clear()
-        self._live_bytes = 0
+        self._live_bytes = self._buffered_packed = 0
+        self._bodies = []
         # The next session replays every message that was not delivered. One that also stayed in the buffer would be
         # delivered twice.
         kept = sum(1 for _ in takewhile(self._outlives_session, (entry for entry, _, _ in self._buffer)))
@@ -310,7 +337,7 @@ class Inbox:
         if reading:
             self._age.observe(now, reading)
         self._queue.clear()
-        self.unreported = self.unreported_bytes = 0
+        self._queued_packed = self.unreported = self.unreported_bytes = 0
         if gap:
             self.notify(Discontinuity(0))
             # The newest presence of a host may have been lost with a station. If the agent kept that value, it would
@@ -353,6 +380,8 @@ class Inbox:
         self._queue.clear()
         self._dequeued += len(self._buffer)
         self._buffer.clear()
+        self._bodies = []
+        self._buffered_packed = self._queued_packed = 0
         self._ended = EndedSubscriptions({})
         self.resume = TokenTracker(AgentImage().token)
         self.pages = RetainedPages(Unfinished())
@@ -411,6 +440,11 @@ class Inbox:
             else:
                 self._buffer.append((entry, item, own))
                 entry.number = item.number if item.kind is Kind.SUB else 0
+        if item.count > 1:
+            entry.count = item.count
+            self._queued_packed += item.count - 1
+            if not entry.passed:
+                self._buffered_packed += item.count - 1
         entry.position = position
         entry.last_epoch = self.last_epoch
         self._queue.append(entry)
@@ -501,10 +535,14 @@ class Inbox:
             # was set back by an hour, skipping it would lose a fresh message, so it waits for the next PONG.
             if is_over and self.clock.is_in_doubt and not item.is_placeholder:
                 return None
+            if item.count > 1:
+                if (part := self._take_from_pack(entry, item, own, bool(is_over))) is not None:
+                    return part
+                continue
             self._buffer.popleft()
             self._dequeued += 1
             if is_over:
-                self._skip(entry, item)
+                self._skip(entry, item, 1)
                 continue
             if item.kind not in PLAIN_KINDS:
                 if item.kind in PRESENCE_KINDS and self._is_old_presence(entry, item):
@@ -538,7 +576,49 @@ class Inbox:
                 item.expires,
             )
 
-    def _skip(self, entry: Entry, item: Item) -> None:
+    def _take_from_pack(self, entry: Entry, item: Item, own: bool, is_over: bool) -> Delivered | None:
+        """Deliver the next message of the pack at the head of the buffer, or skip its rest if it has expired."""
+        if (pack := entry.pack) is None:
+            pack = entry.pack = self._open_packs.open(item)
+            self._buffered_packed -= pack.given
+        behind = item.count - pack.given - 1
+        if is_over or not behind:
+            self._buffer.popleft()
+            self._dequeued += 1
+        if is_over:
+            self._buffered_packed -= behind
+            self._bodies = []
+            self._skip(entry, item, behind + 1)
+            return None
+        bodies = self._bodies or packs.unpack(item.body, item.count)
+        token = self._token = self._token + 1
+        if behind:
+            pack.given += 1
+            self._buffered_packed -= 1
+            self._bodies = bodies
+            self._delivered.append(Part(token, pack, pack.given))
+        else:
+            entry.token = token
+            self._bodies = []
+            self._delivered.append(entry)
+        return Delivered(
+            token,
+            (entry.slot, entry.n + behind * packs.ID_STEP),
+            item.sender,
+            item.incarnation32,
+            item.number - behind,
+            item.kind,
+            own,
+            bodies[-1 - behind],
+            item.topic,
+            item.hlc and item.hlc - behind,
+            False,
+            (entry.last_epoch, entry.position),
+            item.time,
+            item.expires,
+        )
+
+    def _skip(self, entry: Entry, item: Item, count: int) -> None:
         # The entry counts as delivered. Suppose that the host skips message 2, delivers 3, and moves to a station whose
         # clock is a minute behind. That station replays 2 as unexpired, and the application would get it after 3.
         entry.token = self._skipped_after = self._token
@@ -549,7 +629,7 @@ class Inbox:
         if len(self._delivered) == 1:
             self.ack(entry.token)
         if self.on_skipped is not None:
-            self.on_skipped(entry, item)
+            self.on_skipped(entry, item, numbers_of(item.number, count))
 
     def _take_notice(self) -> Notice:
         notice = self._notices.popleft()[1]
@@ -576,12 +656,19 @@ class Inbox:
         in_session: list[Entry] = []
         presences: list[PresenceValue] = []
         has_transfer = False
+        parts: dict[OpenPack, int] = {}
         while delivered and delivered[0].token <= token:
             entry = delivered.popleft()
+            if type(entry) is Part:
+                parts[entry.pack] = entry.count
+                continue
             if not isinstance(entry, Entry):
                 notices.append(entry)
                 continue
             entry.acked = True
+            if entry.pack is not None:
+                parts.pop(entry.pack, None)
+                self.facts += self._open_packs.close(entry.pack)
             if entry.transfer is not None:
                 self.pages.acknowledge(entry.transfer, entry.number if entry.retained else 0, entry.size)
                 has_transfer = True
@@ -601,6 +688,8 @@ class Inbox:
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
+        for pack, count in parts.items():
+            self.facts.append(self._open_packs.acknowledge(pack, count))
         if has_transfer:
             self.facts += self.pages.take_unsaved()
         if presences:
@@ -618,7 +707,7 @@ class Inbox:
     def _ack_notices(self, notices: list[Notice]) -> None:
         """Save the acknowledgement of notices, unless the same fact also covers one that is still outstanding."""
         outstanding = [notice for _, notice in self._notices]
-        outstanding += [delivery for delivery in self._delivered if not isinstance(delivery, Entry)]
+        outstanding += [delivery for delivery in self._delivered if not isinstance(delivery, Entry | Part)]
         general = [notice for notice in notices if not isinstance(notice, SubscriptionEnded)]
         if general and all(isinstance(notice, SubscriptionEnded) for notice in outstanding):
             self.facts.append(Told())
@@ -634,7 +723,8 @@ class Inbox:
         # process then crashed, no replay would bring the retained message that the application had not finished.
         while queue and queue[0].settled and not self.frozen:
             entry = queue.popleft()
-            self.unreported += 1
+            self.unreported += entry.count
+            self._queued_packed -= entry.count - 1
             self.unreported_bytes += entry.size
             if self.seen:  # without a station's starting point, earlier messages are unknown
                 self._raise_seen_entry(entry.slot, entry.n)

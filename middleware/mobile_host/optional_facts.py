@@ -19,6 +19,9 @@ each must have a safe meaning when it is missing.
     Keyed        the application's call returns (the same Save as its Queued facts)
     KeysTrimmed  the next Keyed; if it is lost, some keys are remembered for longer
     SentTo       the Welcomed that replaces the last session (the same Save)
+    Packed       the DATA of its pack (the same Save as the Queued or Sent that marks its messages as sent)
+    PackAcked    `ack` returns; with the count 0, the Acked, LateAck or Token that covers its pack (the same Save)
+    Unread       nothing; it follows its Given in the same Save
 """
 
 from __future__ import annotations
@@ -34,6 +37,9 @@ from roamcast.middleware.model.rows import Vector
 SESSION: Final = -1
 PRESENCES_MAX: Final = 10_000
 """The number of hosts whose presence the state keeps. The one that has been unchanged for longest is dropped first."""
+
+OPEN_PACKS_MAX: Final = 1_000
+"""The number of partly acknowledged packs that the state keeps. Only those that never come again accumulate."""
 
 PresenceValue = tuple[str, int, int, bool]
 """A host, the low 32 bits of its incarnation, its epoch, and whether it is offline."""
@@ -150,6 +156,29 @@ class SentTo:
     vector: Vector
 
 
+@dataclass(frozen=True, slots=True)
+class Packed:
+    """The queued messages `first` to `last` are one pack. This replaces a shorter pack that has not left the host."""
+
+    first: int
+    last: int
+
+
+@dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
+class PackAcked:
+    """The application has acknowledged the first `count` messages of a pack; see open_packs.py. 0 forgets the pack."""
+
+    fingerprint: bytes
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Unread:
+    """By slot, how many messages at the end of the pack that the last `Given` names have not been given."""
+
+    counts: Vector
+
+
 OptionalFact = (
     Proof
     | Lost
@@ -165,6 +194,9 @@ OptionalFact = (
     | KeysTrimmed
     | Remembered
     | SentTo
+    | Packed
+    | PackAcked
+    | Unread
 )
 OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     Proof,
@@ -181,6 +213,9 @@ OPTIONAL_FACTS: Final[tuple[type[Any], ...]] = (
     KeysTrimmed,
     Remembered,
     SentTo,
+    Packed,
+    PackAcked,
+    Unread,
 )
 """Append only. An unknown index is skipped."""
 
@@ -199,17 +234,32 @@ def update_presences(presences: Presences, fact: Present) -> None:
         del presences[oldest]
 
 
+def update_open_packs(counts: dict[bytes, int], fact: PackAcked) -> list[bytes]:
+    """Apply `fact` to the acknowledged `counts`, by fingerprint. Return the packs that have made room for it."""
+    counts.pop(fact.fingerprint, None)
+    if fact.count:
+        counts[fact.fingerprint] = fact.count
+    dropped = [next(iter(counts))] if len(counts) > OPEN_PACKS_MAX else []
+    for fingerprint in dropped:
+        del counts[fingerprint]
+    return dropped
+
+
 def pack(fact: OptionalFact) -> list[Any]:
     """Return the field values of the `Acked` fact that stands for `fact`."""
     values: list[Any]
     match fact:
         case Remembered():
             values = [b"".join(fact.rows)]
+        case PackAcked():
+            values = [fact.fingerprint, fact.count]
+        case Packed():
+            values = [fact.first, fact.last]
         case Received(rows) | Present(rows):
             values = [value for row in rows for value in row]
         case Proof(data) | Keyed(data):
             values = [data]
-        case Stable(vector) | SentTo(vector):
+        case Stable(vector) | SentTo(vector) | Unread(vector):
             values = list(vector)
         case Lost(incarnation32, first, last):
             values = [incarnation32, first, last]
@@ -240,7 +290,7 @@ def unpack(index: int, pairs: Any) -> OptionalFact | None:
     if kind is Expiring:
         first, last, ttl, *start = values
         return Expiring(first, last, Lifetime(ttl, Instant(*start)))
-    fact: OptionalFact = kind(tuple(values)) if kind in (Stable, SentTo) else kind(*values)
+    fact: OptionalFact = kind(tuple(values)) if kind in (Stable, SentTo, Unread) else kind(*values)
     return fact
 
 

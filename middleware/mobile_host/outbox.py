@@ -8,26 +8,32 @@ An entry whose lifetime ends before it is sent becomes a *placeholder*, because 
 A stored message stays *unreplicated* until a station reports that all stations have it. Until then it can be lost with
 its station, even if it has appeared in the host's stream. A new process assumes that of all recent messages.
 
+Messages are *cut* into packs (`model.packs`) when they are first sent, and every resend repeats those packs. Two
+entries of this host in the stations' log therefore have the same numbers, or none in common.
+
 The outbox also knows how far it has sent to each station. An entry beyond that comes from another copy of the state,
 and must not confirm the message that has its number here (`custody.reuse`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge, OutboxFull
 from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading
+from roamcast.middleware.mobile_host.state import CHANGE_KINDS, AgentImage, leading, shorten_packs
 from roamcast.middleware.model.host_frames import EXPIRED, STORED_MAX
-from roamcast.middleware.model.payloads import counted_size, has_properties
+from roamcast.middleware.model.payloads import MARKER, counted_size, has_properties, split
+from roamcast.middleware.model.reports import ASKING_HEADER
 from roamcast.middleware.model.rows import Kind, Vector, merged
 
 _MAIL = Kind.MAIL  # reading a member of an enum is slow
 _WITHOUT_TOPIC = (Kind.BROADCAST, Kind.MAIL)
+_PACKED_KINDS = (0, Kind.TOPIC)
+_ASKING = ASKING_HEADER.encode()
 
 
 @dataclass(slots=True)
@@ -74,6 +80,8 @@ class Outbox:
             for number, (to, body, kind) in image.outbox.items()
         }
         self._size = sum(len(entry.body) for entry in self.entries.values())
+        self.packs = dict(image.packs)
+        """The last sequence number of each pack, by its first."""
         self.lifetimes = {number: lifetime.continued(opened) for number, lifetime in image.lifetimes.items()}
         """The lifetimes of the entries that have one, by number."""
         self.next_expiry = min((lifetime.end for lifetime in self.lifetimes.values()), default=None)
@@ -140,6 +148,52 @@ class Outbox:
         self._size += size
         return numbers
 
+    def cut(self, first: int, messages_max: int, bytes_max: int) -> list[tuple[int, int]]:
+        """Form packs of the messages from number `first` on, which have not left the host. Return the new `packs`."""
+        entries, lifetimes, cut = self.entries, self.lifetimes, []
+        while first < self.highest:
+            head, last = entries[first], first
+            properties, size, lifetime = split(head.body)[0], len(head.body), lifetimes.get(first)
+            is_alone = head.kind not in _PACKED_KINDS or head.is_placeholder or _ASKING in properties
+            if not is_alone and size <= self.message_bytes_max:
+                for number in range(first + 1, min(first + messages_max, self.highest + 1)):
+                    entry = entries[number]
+                    body = entry.body
+                    size += len(body)
+                    if (
+                        size > bytes_max
+                        or len(body) > self.message_bytes_max  # its refusal would be that of the whole pack
+                        or entry.to != head.to
+                        or entry.kind != head.kind
+                        or (lifetimes and lifetimes.get(number) != lifetime)
+                        or ((properties or body.startswith(MARKER)) and split(body)[0] != properties)
+                    ):
+                        break
+                    last = number
+            if last > self.packs.get(first, first):
+                self.packs[first] = last
+                cut.append((first, last))
+            first = last + 1
+        return cut
+
+    def frames(self, first: int) -> Iterator[tuple[int, int]]:
+        """Yield the first and the last number of each message or pack, from the one that begins at `first` on."""
+        while first <= self.highest:
+            last = self.packs.get(first, first)
+            yield first, last
+            first = last + 1
+
+    def first_in_pack(self, last: int) -> int:
+        """Return the first number of the pack that ends with the number `last`, or else that number."""
+        return next((first for first, end in self.packs.items() if end == last), last)
+
+    def splits_pack(self, last_number: int) -> bool:
+        """Return whether a station's last number lies within a pack, so that another copy of the state has sent it."""
+        for first, last in self.packs.items():
+            if last > last_number:
+                return first <= last_number
+        return False
+
     def _require_room(self, count: int, size: int) -> None:
         entries_max, bytes_max = self._settings.outbox_entries, self._settings.outbox_bytes
         if count > entries_max or size > bytes_max:
@@ -175,6 +229,7 @@ class Outbox:
             self._size -= len(self.entries.pop(number).body)
             self.lifetimes.pop(number, None)
         self.highest = first - 1
+        shorten_packs(self.packs, self.highest)
         self.highest_sent = min(self.highest_sent, self.highest)
 
     def check(self, to: str | None, body: bytes, kind: int, body_bytes_max: int) -> None:
@@ -203,7 +258,7 @@ class Outbox:
 
     def is_rolled_back(self, last_number: int) -> bool:
         """Return whether the stations' highest number from this host is one that this state never sent."""
-        return last_number > self.highest_sent
+        return last_number > self.highest_sent or self.splits_pack(last_number)
 
     def stored(self, upto: int, absent: Container[int] = ()) -> list[int]:
         """Remove the entries up to `upto`, which are stored unless they are in `absent`.
@@ -222,6 +277,8 @@ class Outbox:
                 self.lifetimes.pop(number, None)
             if number not in absent:
                 self.unreplicated[number] = None
+        for first in leading(self.packs, upto) if self.packs else ():
+            del self.packs[first]
         if (excess := len(self.unreplicated) - STORED_MAX) > 0:
             for number in list(islice(self.unreplicated, excess)):
                 del self.unreplicated[number]

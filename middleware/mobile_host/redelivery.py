@@ -4,6 +4,8 @@ The messages of one origin arrive in order, so one *mark* per slot covers all th
 that the saved marks do not cover is given, they are raised over the whole buffer: one write per frame at most. The end
 of a session saves the exact marks. After a crash, the messages that had reached the agent count as redelivered.
 
+A mark is a *rank*: an entry's `n` times the largest size of a pack, less the messages of its pack that it leaves out.
+
 Marks are written but not synced, except for a session's first record, which names the current boot of the operating
 system. If a later boot finds that record, further marks may have been lost with the power. The agent is then in *doubt*
 about all messages, as is a new incarnation that replaces an older one. The doubt ends with the backlog, at the
@@ -20,14 +22,17 @@ as redelivered.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Delivered, Notice, SubscriptionEnded
-from roamcast.middleware.mobile_host.optional_facts import Marking
+from roamcast.middleware.mobile_host.optional_facts import Marking, Unread
 from roamcast.middleware.mobile_host.session import ITEM_OVERHEAD, Session
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage, Given
 from roamcast.middleware.model.host_frames import Msg, Pong, Welcome
+from roamcast.middleware.model.packs import ID_STEP, MESSAGES_MAX
 from roamcast.middleware.model.rows import Kind, entry
 
 UNKNOWN_BOOT = "unknown"
@@ -52,11 +57,11 @@ class Redelivery:
         self._inbox = session.inbox
         self._effects = effects
         self._boot = boot
-        self._given = dict(stored.marks)
-        """Slot -> n: messages of that slot up to n may have been given."""
+        self._given = {slot: n * MESSAGES_MAX - entry(image.unread, slot) for slot, n in stored.marks}
+        """Slot -> rank: messages of that slot up to that rank may have been given."""
         self._saved: dict[int, int] = {}
         """The marks that this session has saved."""
-        self._inherited = dict(stored.marks)
+        self._inherited = dict(self._given)
         """The marks of messages that an earlier run may have left unacknowledged."""
         self._has_saved_marks = bool(stored.boot or stored.marks or stored.doubt)
         self._last_station = image.last
@@ -72,8 +77,9 @@ class Redelivery:
         self._has_orphans = False
         self._window = 0
         self._entries = 0
+        self._messages = 0
         self._bytes = 0
-        """The entries that this session has received in doubt, and their size."""
+        """The entries that this session has received in doubt, their messages and their size."""
         self._idle_pongs = 0
         self._backlog = BacklogMark(session)
 
@@ -86,12 +92,13 @@ class Redelivery:
         if delivery.retained:  # outside the order of its origin; it is new if its SUB is
             return delivery.place != self._fresh_sub
         slot, n = delivery.id
-        is_repeated = n <= self._given.get(slot, 0)
+        rank = n % ID_STEP * MESSAGES_MAX - n // ID_STEP
+        is_repeated = rank <= self._given.get(slot, 0)
         if not is_repeated:
-            self._given[slot] = n
-            if n > self._saved.get(slot, 0):
+            self._given[slot] = rank
+            if rank > self._saved.get(slot, 0):
                 ahead = self._inbox.buffered
-                self._saved = _merged(self._given, self._inbox.newest_buffered()) if ahead else self._given.copy()
+                self._saved = _merged(self._given, self._buffered()) if ahead else self._given.copy()
                 self._save()
         if delivery.kind is _SUB:
             self._fresh_sub = None if is_repeated or self.doubt else delivery.place
@@ -102,7 +109,7 @@ class Redelivery:
         if not self._boot:
             return
         self._window = frame.window_entries
-        self._entries = self._bytes = self._idle_pongs = 0
+        self._entries = self._messages = self._bytes = self._idle_pongs = 0
         self._backlog = BacklogMark(self._session)
         self._inherited = self._unacknowledged(self._inherited)
         # The old incarnation's recent messages are still in the log, so their positions do not tell them from new ones.
@@ -112,12 +119,13 @@ class Redelivery:
             self._is_marking = True
             self._effects.save(Marking())
         if frame.grant is not None:
-            for slot in [slot for slot, n in self._inherited.items() if n > entry(frame.grant.past, slot)]:
+            past = _ranks(enumerate(frame.grant.past))
+            for slot in [slot for slot, rank in self._inherited.items() if rank > past.get(slot, 0)]:
                 self._has_orphans = True
-                self._inherited[slot] = self._given[slot] = entry(frame.grant.past, slot)
+                self._inherited[slot] = self._given[slot] = past.get(slot, 0)
         if frame.grant is not None and (self.doubt or (self._inherited and station != self._last_station)):
             self._last_station = station
-            self._end_doubt(dict(enumerate(frame.grant.past)))
+            self._end_doubt(past)
         elif self.doubt:
             self._save()
             self._session.ping()
@@ -127,6 +135,7 @@ class Redelivery:
         if isinstance(frame, Msg):
             self._idle_pongs = 0
             self._entries += len(frame.entries)
+            self._messages += sum(one.count for _, one in frame.entries)
             self._bytes += sum(
                 2 * ITEM_OVERHEAD + len(one.sender + one.topic) + len(one.body) for _, one in frame.entries
             )
@@ -134,7 +143,7 @@ class Redelivery:
             self._idle_pongs = self._idle_pongs + 1 if self._window_is_open() else 0
         self._backlog.update()
         if self._backlog.is_received or self._entries > self._window * self._settings.window_excess:
-            self._end_doubt(self._inbox.newest_buffered())
+            self._end_doubt(self._buffered())
         # The stream need not reach the position that a PONG has named, because the last entries may be for other hosts.
         # Without another PING, new messages would count as redelivered until the next regular one.
         elif self._idle_pongs == 1 and not self._session.liveness.awaits_pong:
@@ -151,8 +160,11 @@ class Redelivery:
         options = self._session.options
         if self._inbox.pages.is_awaited:
             return False
-        is_little = options is not None and 2 * self._entries < self._window and 2 * self._bytes < options.window_bytes
+        is_little = options is not None and 2 * self._messages < self._window and 2 * self._bytes < options.window_bytes
         return is_little or not self._inbox.unacknowledged
+
+    def _buffered(self) -> dict[int, int]:
+        return _ranks(self._inbox.newest_buffered().items())
 
     def _end_doubt(self, backlog: dict[int, int]) -> None:
         """Replace the doubt by marks that cover the whole `backlog`."""
@@ -164,13 +176,21 @@ class Redelivery:
 
     def _unacknowledged(self, marks: dict[int, int]) -> dict[int, int]:
         seen = self._inbox.seen
-        return {slot: n for slot, n in marks.items() if n > seen.get(slot, 0)}
+        return {slot: rank for slot, rank in marks.items() if rank > seen.get(slot, 0) * MESSAGES_MAX}
 
     def _save(self) -> None:
         """Save this session's marks, which are ahead of what was given, or the exact ones if it has none."""
         marks = self._saved or self._unacknowledged(self._given)
         self._has_saved_marks = bool(marks or self.doubt)
-        self._effects.save(Given(tuple(marks.items()), self._boot if self._saved else "", self.doubt))
+        entries = tuple([(slot, -(-rank // MESSAGES_MAX)) for slot, rank in marks.items()])
+        self._effects.save(Given(entries, self._boot if self._saved else "", self.doubt))
+        if not self._saved and any(rank % MESSAGES_MAX for rank in marks.values()):
+            self._effects.save(Unread(tuple(-marks.get(slot, 0) % MESSAGES_MAX for slot in range(max(marks) + 1))))
+
+
+def _ranks(ids: Iterable[tuple[int, int]]) -> dict[int, int]:
+    """Return the marks that cover these whole entries."""
+    return {slot: n * MESSAGES_MAX for slot, n in ids}
 
 
 def _merged(marks: dict[int, int], others: dict[int, int]) -> dict[int, int]:

@@ -12,7 +12,8 @@ when they arrive late, and outgoing ones are dropped by `LiveUplink`. Both resum
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
+from itertools import starmap
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import LiveDelivered, Receipt, StateLost
@@ -22,13 +23,14 @@ from roamcast.middleware.mobile_host.lifetimes import NO_INSTANT, Instant, Lifet
 from roamcast.middleware.mobile_host.listing import Listing
 from roamcast.middleware.mobile_host.live_uplink import LiveUplink
 from roamcast.middleware.mobile_host.liveness import NEVER, Liveness
-from roamcast.middleware.mobile_host.optional_facts import Expiring, Proof, SentTo, Stable
+from roamcast.middleware.mobile_host.optional_facts import Expiring, Packed, Proof, SentTo, Stable
 from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.outcomes import Outcomes
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Stamped, Welcomed
 from roamcast.middleware.mobile_host.timestamps import Timestamps
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import (
     EXPIRED,
@@ -57,7 +59,7 @@ from roamcast.middleware.model.host_frames import (
     Wait,
     Welcome,
 )
-from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind, has_expired
+from roamcast.middleware.model.rows import PRESENCE_KINDS, VALUE_KINDS, WILDCARD, Item, Kind, has_expired, numbers_of
 from roamcast.middleware.model.settings import MS, SECOND
 
 LIVE_KINDS = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
@@ -147,6 +149,13 @@ class Session:
         self._saved_cursor = image.cursor
         self._cursor_dirty = False
         """Whether `flush` must check if the cursor or `seen` has to be saved."""
+        self._pack_limits = (0, 0)
+        self._unframed = 0
+        """The first number that this tick has queued in an open session and not put into a frame; 0 if there is none."""
+        self._last_framed = 0
+        """The first number in the last frame, if that frame has never been sent before and nothing has followed it."""
+        self.may_extend_frame = False
+        """Set by the driver for one tick if the last DATA has not left, and a longer pack can take its place."""
         self._sent_data = False
         self._ack_with_data_at = 0
         """The time from which an ACK accompanies a message again."""
@@ -207,24 +216,27 @@ class Session:
         if frame.grant is not None:
             latest = max([frame.grant.clock, *(entry.timestamp for entry in self.outbox.entries.values())])
             self._timestamps = Timestamps(self.incarnation, latest, frame.reading, self.now)
-            self._stamp(self.outbox.entries)
         self.inbox.end_subscriptions(frame.ended, welcome=True)
         self._raise_seen(frame.passed)
         self.liveness.open(self.now)
         self.liveness.record_traffic(self.now)
         self.liveness.progress(self.now, bool(self.outbox))
         self._effects.send(Ack(frame.epoch, frame.at, self.inbox.resume.report()))
+        # Only now is it known that no other copy of the state has sent these messages, and cut them differently.
+        self._pack_limits = frame.pack_limits
         if self.outbox.highest > self.outbox.highest_sent:
+            self._cut(self.outbox.highest_sent + 1)
             self.outbox.highest_sent = self.outbox.highest
             self._effects.save(Sent(self.outbox.highest_sent))
         for entry in self.outbox.entries.values():
             entry.cursor = frame.at
-        self._send_data(self.outbox.entries)
+        self._send_data(self.outbox.first_unacked)
         if leaving:
             self.send_leave()
 
     def close(self) -> None:
         """End the session. Buffered messages are dropped, and the next session replays them."""
+        self.send_queued()
         self.is_open = self.is_station_alone = False
         self.liveness.stop_waiting()
         self.inbox.drop_buffer()
@@ -290,7 +302,9 @@ class Session:
                 # always refused, and its receipt must stay `expired`.
                 entry = self.outbox.entries.get(number)
                 if epoch == self._epoch and entry is not None and not entry.is_placeholder:
-                    self._refusals[number] = _refusal(number, (frame.slot, frame.n), frame.reason)
+                    count = number - self.outbox.first_in_pack(number) + 1
+                    for refusal in _refusals(number, count, (frame.slot, frame.n), frame.reason):
+                        self._refusals[refusal.number] = refusal
             case Wait():
                 self.liveness.wait(frame, self.now)
             case LiveRefused(code, text, tag):
@@ -354,7 +368,7 @@ class Session:
                     inbox.put_retained(item, own)
                 sub = None
                 continue
-            if not before < position <= frame.last or (own and item.number > self.outbox.highest):
+            if not before < position <= frame.last or (own and self._is_foreign(item.number)):
                 return "bad frame"
             before = position
             sub = item if item.kind is _SUB else None
@@ -374,7 +388,7 @@ class Session:
         self._extend_timeouts(frame.entries)
         (self.liveness.record_received if frame.entries else self.liveness.record_answer)(self.now)
         self._check_clock(frame.entries)
-        if inbox.unacknowledged > self.window * self._settings.window_excess:
+        if inbox.unacknowledged_entries > self.window * self._settings.window_excess:
             return "window exceeded"
         return None
 
@@ -434,18 +448,23 @@ class Session:
         mine = item.incarnation32 == self.incarnation & 0xFFFFFFFF and item.sender == self._name
         return mine and item.kind not in PRESENCE_KINDS
 
+    def _is_foreign(self, number: int) -> bool:
+        """Return whether no frame of this state can end with the sequence number that a station reports."""
+        return number > self.outbox.highest or self.outbox.splits_pack(number)
+
     def _own_message_received(self, item: Item) -> None:
         """Handle the host's own message in its stream: it and all earlier ones are stored, even without a UACK."""
         # If the UACK is lost, the application has received a message that is still in its outbox. Its receipt would
         # stay pending until the next UACK or WELCOME, or become `unknown` after a loss of state.
         self._accepted(item.number, (item.slot, item.n))
         if item.kind in (Kind.REFUSED, Kind.NOSUB):
-            self.outcomes.fail(_refusal(item.number, (item.slot, item.n), item.body.decode(errors="replace")))
+            for refusal in _refusals(item.number, item.count, (item.slot, item.n), item.body.decode(errors="replace")):
+                self.outcomes.fail(refusal)
 
     def _uack(self, frame: Uack) -> str | None:
         if frame.epoch != self._epoch:
             return None
-        if frame.last_number > self.outbox.highest:
+        if self._is_foreign(frame.last_number):
             return "bad frame"
         self.liveness.record_answer(self.now)
         self.liveness.data_answered(self.now)
@@ -454,7 +473,7 @@ class Session:
         if self.liveness.waiting is not None:  # the station accepts messages again, and ignored those sent meanwhile
             self.liveness.stop_waiting()
             self.liveness.progress(self.now, bool(self.outbox))
-            self._send_data(self.outbox.entries)
+            self.send_queued(again=True)
         return None
 
     def _keep_proof(self, proof: bytes) -> None:
@@ -505,12 +524,34 @@ class Session:
             self._effects.save(Expiring(numbers[0], numbers[-1], lifetime))
         if self.is_open and numbers:
             self.outbox.highest_sent = numbers[-1]
-            if kind in _STAMPED_KINDS:
-                self._stamp(numbers)
+            self._unframed = self._unframed or numbers[0]
             if len(entries) == len(numbers):
                 self.liveness.progress(self.now, outstanding=True)
-            self._send_data(numbers)
         return numbers
+
+    def send_queued(self, again: bool = False) -> None:
+        """Send the messages that this tick has queued so far, or with `again` the whole outbox.
+
+        They wait until the end of the tick, so that the messages of several calls can share a pack.
+        """
+        first, self._unframed = self._unframed, 0
+        if first:
+            start = self._last_framed if self.may_extend_frame and self._last_framed in self.outbox.entries else first
+            if any(begin < first <= last for begin, last in self._cut(start)):
+                first = start
+        self.may_extend_frame = False
+        if again:
+            self._send_data(self.outbox.first_unacked)
+        elif first:
+            self._last_framed = self._send_data(first)
+
+    def _cut(self, first: int) -> list[tuple[int, int]]:
+        """Form and save the packs of the messages from number `first` on, and return them."""
+        cut = self.outbox.cut(first, *self._pack_limits) if first < self.outbox.highest else []
+        # Suppose that the pack 1 to 5 is sent at a station that fails, and that the process crashes. If the next run sent
+        # 1 to 8 elsewhere, no station could deliver 6 to 8 without repeating 1 to 5.
+        self._effects.save(*starmap(Packed, cut))
+        return cut
 
     def expire_unsent(self) -> None:
         """Give the messages whose lifetime has ended before they could be sent the receipt `expired`."""
@@ -525,22 +566,6 @@ class Session:
         """
         wall = self.inbox.clock.at(self.now)
         return wall and wall + self.liveness.delay.shortest_round_trip
-
-    def _stamp(self, numbers: Iterable[int]) -> None:
-        """Give the topic messages among `numbers` their timestamps, unless the station does or they have one."""
-        if self._timestamps is None:
-            return
-        stamped = []
-        for number in numbers:
-            entry = self.outbox.entries[number]
-            if entry.kind in _STAMPED_KINDS and not entry.timestamp:
-                entry.timestamp = self._timestamps.next(self.now)
-                stamped.append((number, entry.timestamp))
-        if stamped:
-            # A retained message is sent, its UACK is lost, and the process crashes. The next run resends it at another
-            # station. If that copy had a new timestamp, subscribers of the two stations would see different stamps, and
-            # it could replace a newer retained message.
-            self._effects.save(Stamped(tuple(stamped)))
 
     def send_live(self, payload: bytes, to: str | None, kind: Kind, deadline: float, room: bool, since: int) -> Receipt:
         """Send a live message. See `AgentCore.send_live`."""
@@ -558,6 +583,8 @@ class Session:
         if deadline > delta > 0 and delta != self._reported_delta:
             self._reported_delta = delta
             self._effects.report("deadline-capped", reason=DEADLINE_CAPPED.format(deadline / SECOND, delta / SECOND))
+        self.send_queued()
+        self._last_framed = 0  # a later message must not overtake this one
         left = max(1, int(deadline))
         frame = LiveData(
             epoch=self._epoch,
@@ -655,6 +682,7 @@ class Session:
 
     def send_leave(self) -> None:
         """Send LEAVE."""
+        self.send_queued()
         self._effects.send(Leave(self._epoch))
         self.liveness.leaving(self.now)
 
@@ -670,6 +698,9 @@ class Session:
     def flush(self) -> None:
         """Finish the tick: send an ACK or a query if one is due, and save the inbox's changes."""
         inbox = self.inbox
+        if self._unframed:
+            self.send_queued()
+        self.may_extend_frame = False
         if self.listing.is_open and self.is_open and not self.liveness.awaits_pong:
             self._ask_for_subscriptions()
         if self.is_open and (inbox.unreported or inbox.resume.is_unreported):
@@ -723,26 +754,40 @@ class Session:
         self._cursor_dirty = True
         self._is_last_report_ping = False
 
-    def _send_data(self, numbers: Collection[int]) -> None:
-        epoch, send = self._epoch, self._effects.send
-        for number in numbers:
-            entry = self.outbox.entries[number]
+    def _send_data(self, start: int) -> int:
+        """Send the outbox from number `start` on. Return the first number in the last frame; 0 if there is none."""
+        epoch, send, entries = self._epoch, self._effects.send, self.outbox.entries
+        first = self._last_framed = 0
+        stamped = []
+        for first, number in self.outbox.frames(start):
+            entry, count = entries[number], number - first + 1
+            body = entry.body if count == 1 else packs.pack([entries[each].body for each in range(first, number + 1)])
             lifetime = self.outbox.lifetimes.get(number)
             # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
             # again.
-            times = () if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
+            left, arrival = (0, 0) if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
             if entry.kind:
-                kind = Kind(entry.kind)
+                kind, topic = Kind(entry.kind), entry.to or ""
+                if kind in _STAMPED_KINDS and not entry.timestamp and self._timestamps is not None:
+                    entry.timestamp = self._timestamps.next(self.now, count)
+                    stamped.append((number, entry.timestamp))
                 # Positional, because keywords would add about 1 us to every message.
-                send(TopicData(epoch, number, entry.cursor, kind, entry.to or "", entry.body, entry.timestamp, *times))
+                send(TopicData(epoch, number, entry.cursor, kind, topic, body, entry.timestamp, left, arrival, count))
             else:
-                send(Data(epoch, number, entry.cursor, entry.to, entry.body, *times))
-        if numbers:
+                send(Data(epoch, number, entry.cursor, entry.to, body, left, arrival, count))
+        if stamped:
+            # A retained message is sent, its UACK is lost, and the process crashes. The next run resends it at another
+            # station. If that copy had a new timestamp, subscribers of the two stations would see different stamps, and
+            # it could replace a newer retained message.
+            self._effects.save(Stamped(tuple(stamped)))
+        if first:
             self._sent_data = True
             self.liveness.record_sent(self.now)
+        return first
 
 
-def _refusal(number: int, refusal_id: tuple[int, int], reason: str) -> Receipt:
+def _refusals(last: int, count: int, refusal_id: tuple[int, int], reason: str) -> list[Receipt]:
+    """Return the receipts for the refusal of a message, or of a pack of `count`."""
     if reason.startswith(EXPIRED_REFUSAL):
-        return Receipt(number, "expired")
-    return Receipt(number, "refused", refusal_id, reason=reason)
+        return [Receipt(last, "expired")]
+    return [Receipt(number, "refused", refusal_id, reason=reason) for number in numbers_of(last, count)]

@@ -31,7 +31,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
-from itertools import takewhile
+from itertools import starmap, takewhile
 from typing import Any, Final, cast
 
 from roamcast.middleware.mobile_host import optional_facts
@@ -48,6 +48,8 @@ from roamcast.middleware.mobile_host.optional_facts import (
     Lost,
     Marking,
     OptionalFact,
+    PackAcked,
+    Packed,
     Presences,
     Present,
     Proof,
@@ -55,6 +57,7 @@ from roamcast.middleware.mobile_host.optional_facts import (
     Remembered,
     SentTo,
     Stable,
+    Unread,
 )
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.rows import Kind, MessageId, Vector
@@ -337,6 +340,15 @@ def leading(numbers: Iterable[int], upto: int) -> list[int]:
     return list(takewhile(lambda number: number <= upto, numbers))
 
 
+def shorten_packs(packs: dict[int, int], highest: int) -> None:
+    """Take the messages after the number `highest` out of `packs`, which is as in `AgentImage`."""
+    for first in [first for first, last in packs.items() if last > highest]:
+        if first < highest:
+            packs[first] = highest
+        else:
+            del packs[first]
+
+
 def _ids(plain: Any) -> tuple[MessageId, ...]:
     return tuple((slot, n) for slot, n in plain)
 
@@ -426,7 +438,13 @@ class AgentImage:
     unfinished: Unfinished = Unfinished()
     timestamps: dict[int, int] = field(default_factory=dict)
     """Sequence number -> timestamp, for the messages in the outbox that have one."""
+    packs: dict[int, int] = field(default_factory=dict)
+    """The first sequence number -> the last, for the packs in the outbox, ascending."""
+    open_packs: dict[bytes, int] = field(default_factory=dict)
+    """Fingerprint -> count, as in `PackAcked`. They outlive an incarnation."""
     given: Given = field(default_factory=Given)
+    unread: Vector = ()
+    """See `Unread`."""
     failed: dict[tuple[int, int], Failed] = field(default_factory=dict)
     """The newest failures by incarnation32 and number, oldest first. They outlive an incarnation."""
     lost_ranges: tuple[Lost, ...] = ()
@@ -467,7 +485,11 @@ class AgentImage:
                 for message_id in fact.forget:
                     self.late.pop(message_id, None)
             case Given():
-                self.given = fact
+                self.given, self.unread = fact, ()
+            case PackAcked():
+                optional_facts.update_open_packs(self.open_packs, fact)
+            case Packed():
+                self.packs[fact.first] = fact.last
             case OutboxTrimmed():
                 self._trim(fact.upto)
             case Token():
@@ -496,6 +518,8 @@ class AgentImage:
                 self.last_change = number
             case SentTo(vector):
                 self.sent_to = vector
+            case Unread(counts):
+                self.unread = counts
             case Excluded():
                 self.excluded = fact
             case Marking():
@@ -551,6 +575,7 @@ class AgentImage:
                 self.unfinished = Unfinished()
                 self.timestamps = {}
                 self.lifetimes = {}
+                self.packs = {}
             case Checkpoint():
                 self._restore(fact)
 
@@ -582,6 +607,7 @@ class AgentImage:
             (self.token, self.token.acked),
             (stamped, self.timestamps),
             (self.given, self.given != Given()),
+            (Unread(self.unread), self.unread),
             (self.unfinished, self.unfinished.number),
             (Proof(self.proof), self.proof),
             (Marking(), self.is_marking),
@@ -595,6 +621,7 @@ class AgentImage:
         used += [*self.failed.values(), *self.lost_ranges]
         if self.excluded is not None:
             used.append(self.excluded)
+        used += [*starmap(Packed, self.packs.items()), *starmap(PackAcked, self.open_packs.items())]
         used += [*optional_facts.expiring(self.lifetimes), *self.dates.values()]
         return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
 
@@ -615,7 +642,9 @@ class AgentImage:
         self.ended = {}
         self.stations = ()
         self.parked = {}
-        self.given = Given()
+        self.given, self.unread = Given(), ()
+        self.packs = {}
+        self.open_packs = {}
         self.failed = {}
         self.lost_ranges = ()
         self.proof = b""
@@ -642,3 +671,5 @@ class AgentImage:
             del self.outbox[number]
             self.timestamps.pop(number, None)
             self.lifetimes.pop(number, None)
+        for first in leading(self.packs, upto):
+            del self.packs[first]

@@ -35,7 +35,7 @@ class Timestamps:
         # that message.
         self._latest = max(self._latest, clock + self._offset)
 
-    def next(self, now: int) -> int:
-        """Return the timestamp of a message that is sent now."""
-        self._latest = max(self._latest + 1, now + self._wall_minus_now)
+    def next(self, now: int, count: int = 1) -> int:
+        """Return the timestamp of a message that is sent now, or of the last of `count` with consecutive ones."""
+        self._latest = max(self._latest + count, now + self._wall_minus_now)
         return self._latest

@@ -63,7 +63,7 @@ class BacklogEntry(NamedTuple):
     cut: Vector
     """The station's DELIV vector at `position`."""
     rank: int
-    """The number of earlier entries in the audience's queue, counted from an arbitrary start."""
+    """The total `Row.count` of the earlier entries in the audience's queue, counted from an arbitrary start."""
     offset: int
     """The total `Row.size` of those entries."""
     family_rank: int = 0
@@ -97,6 +97,8 @@ class BacklogMessage(NamedTuple):
     size: int
     is_header_only: bool
     expires: int
+    messages: int = 1
+    """`Row.count`, a name that tuples already have."""
 
     @classmethod
     def of(cls, entry: BacklogEntry) -> BacklogMessage:
@@ -104,7 +106,12 @@ class BacklogMessage(NamedTuple):
         row = entry.row
         identity = row.slot, row.n, row.kind, row.host, row.incarnation, row.number
         # Positional, because keywords would add about 1 us to every message.
-        return cls(entry.position, entry.audience, *identity, row.item, row.size, row.lean, row.expires)
+        return cls(entry.position, entry.audience, *identity, row.item, row.size, row.lean, row.expires, row.count)
+
+
+def count_of(entry: Row | BacklogMessage) -> int:
+    """Return the number of messages in an entry."""
+    return entry.count if isinstance(entry, Row) else entry.messages
 
 
 class Duplicate(NamedTuple):

@@ -132,6 +132,8 @@ class Data:
     arrival: int = 0
     """The station's clock at which the frame arrives unless it is held up, as the agent estimates it; 0 if unknown.
     The station subtracts a delay beyond that from `lifetime`."""
+    count: int = 1
+    """The number of messages, if the frame is a pack (`model.packs`)."""
 
 
 @dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
@@ -152,7 +154,8 @@ class TopicData:
     """For TOPIC and RETAINED, the message's timestamp in UTC microseconds; 0 if the station sets it."""
     lifetime: int = 0
     arrival: int = 0
-    """As in `Data`."""
+    count: int = 1
+    """As in `Data`. Only the kind TOPIC can be a pack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +295,7 @@ class Welcome:
     message_bytes_max: int
     """The largest message body that the station accepts, in bytes."""
     window_entries: int
-    """The most entries that the station sends without an acknowledgement."""
+    """The number of unacknowledged messages at which the station stops sending."""
     stations: tuple[tuple[str, int, str, bytes], ...] = ()
     """(id, slot, endpoint, CURVE public key in Z85) of every station that serves hosts; empty for no update."""
     passed: tuple[tuple[int, int], ...] = ()
@@ -321,6 +324,8 @@ class Welcome:
     so the agent need not sync `ResumeToken.past` before a delivery."""
     sent: int | None = None
     """The last position of the MSG frames that accompany this WELCOME; None if there are none, or it is not stated."""
+    pack_limits: tuple[int, int] = (0, 0)
+    """The most messages, and the most bytes, that the agent may combine into a new pack; 0 if it must make none."""
 
 
 @dataclass(frozen=True, slots=True)

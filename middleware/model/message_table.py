@@ -92,6 +92,8 @@ class MessageTable:
         self._log: list[Row | None] = []
         self._bytes = [0]
         """Cumulative payload sizes: `_bytes[i + 1] - _bytes[i]` is the size of `_log[i]`."""
+        self._packed = [0]
+        """The same for `Row.count` - 1."""
         self._to_all: list[int] = []
         """The positions of broadcasts. All audience indexes hold ascending positions."""
         self._to_host: dict[int, list[int]] = {}
@@ -117,6 +119,7 @@ class MessageTable:
                 self._index(row)
         for logged in self._log:
             self._bytes.append(self._bytes[-1] + (logged.size if logged else 0))
+            self._packed.append(self._packed[-1] + (logged.count - 1 if logged else 0))
 
     # ---- updates ----
 
@@ -161,6 +164,7 @@ class MessageTable:
         row.position = self.last_position
         self._log.append(row)
         self._bytes.append(self._bytes[-1] + row.size)
+        self._packed.append(self._packed[-1] + row.count - 1)
         if not hidden:
             self._index(row)
         return row.position
@@ -201,7 +205,7 @@ class MessageTable:
         if not holes:
             return
         del self._log[:holes]
-        del self._bytes[:holes]
+        del self._bytes[:holes], self._packed[:holes]
         self._log_first += holes
         before = self._log_first - 1
         for positions in (self._to_all, self._to_topics):
@@ -349,7 +353,7 @@ class MessageTable:
                 yield positions[index], row
 
     def pending_count(self, host: int, after: int, upto: int) -> int:
-        """Return the number of broadcasts and direct messages to `host` in (after, upto], received or not."""
+        """Return the number of entries for `host` or all hosts in (after, upto], received or not."""
         to_host = self._to_host.get(host, ())
         return (
             bisect_right(self._to_all, upto)
@@ -359,12 +363,19 @@ class MessageTable:
         )
 
     def topic_count(self, topic: int, after: int, upto: int) -> int:
-        """Return the number of messages on `topic` in (after, upto]."""
+        """Return the number of entries on `topic` in (after, upto]."""
         positions = self._to_topic.get(topic, ())
         return bisect_right(positions, upto) - bisect_right(positions, after)
 
     def bytes_between(self, after: int, upto: int) -> int:
         """Return the payload bytes of all entries in (after, upto], whatever their audience."""
+        return self._between(self._bytes, after, upto)
+
+    def packed_between(self, after: int, upto: int) -> int:
+        """Return by how many the messages in (after, upto] exceed their entries, whatever their audience."""
+        return 0 if self._packed[0] == self._packed[-1] else self._between(self._packed, after, upto)
+
+    def _between(self, sums: list[int], after: int, upto: int) -> int:
         low = max(0, min(after + 1 - self._log_first, len(self._log)))
         high = max(low, min(upto + 1 - self._log_first, len(self._log)))
-        return self._bytes[high] - self._bytes[low]
+        return sums[high] - sums[low]

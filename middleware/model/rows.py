@@ -25,6 +25,10 @@ COUNTER_MAX = (1 << 40) - 1
 CLOCK_MAX = (1 << 63) - 1
 """The highest value of a hybrid clock, in microseconds."""
 
+COUNT_SHIFT = 8
+"""In the store and between stations, an entry's kind has `Row.count` - 1 in the bits from this one on."""
+KIND_MASK = (1 << COUNT_SHIFT) - 1
+
 Vector = tuple[int, ...]
 """One counter per slot. The counter n at index k covers the entries 1 to n of stream k."""
 
@@ -131,7 +135,7 @@ class Steps:
 
 @dataclass(slots=True)
 class Row:
-    """A log entry: one message or membership event.
+    """A log entry: one message, a pack of them, or a membership event.
 
     Only `position` (set once), `item` (a cache) and `lean` change after the entry is stored. An entry that arrives with
     `steps` has them converted to absolute values just before it is stored.
@@ -175,6 +179,8 @@ class Row:
     `custody.reuse.checksum` of the refused message."""
     expires: int = 0
     """As in `Item`."""
+    count: int = 1
+    """The number of messages in a pack (`model.packs`), or in the pack that it refuses. `number` is the last one's."""
 
     @property
     def held(self) -> int:
@@ -206,13 +212,15 @@ class SpoolItem:
     """The id of the SUB entry that subscribed the host to `topic`."""
     expires: int = field(default=0, compare=False)
     """`Row.expires` in a host's stream. It is not stored or sent, because the payload has it."""
+    count: int = 1
+    """As in `Row`."""
     lean: ClassVar[bool] = False
     """As in `Row`: a spool item is never header-only."""
 
 
 @dataclass(unsafe_hash=True, slots=True)  # never changed, but freezing slows its construction
 class Item:
-    """A decoded payload (`Row.item`): one message as the agent receives it in a MSG frame."""
+    """A decoded payload (`Row.item`): one message or pack as the agent receives it in a MSG frame."""
 
     slot: int
     """With `n`, the message's id."""
@@ -235,10 +243,17 @@ class Item:
     """The time by that clock from which the message is no longer given to applications; 0 for never."""
     is_placeholder: bool = False
     """True if the message has expired, and the station has left out its body."""
+    count: int = 1
+    """As in `Row`."""
 
     def as_of(self, wall: int) -> Item:
         """Return the item for an agent that understands lifetimes: a placeholder if it has expired at `wall`."""
         return replace(self, body=b"", is_placeholder=True) if has_expired(self.expires, wall) else self
+
+
+def numbers_of(last: int, count: int) -> range:
+    """Return the sequence numbers of the messages in a frame, an entry or an item with this `number` and `count`."""
+    return range(last - count + 1, last + 1)
 
 
 def has_expired(expires: int, wall: int) -> bool:

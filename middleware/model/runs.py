@@ -2,7 +2,7 @@
 
 A run means the same as its messages in separate DATA or TOPIC_DATA frames. It saves their encoding, encryption and
 system calls. The agent's driver forms runs from the frames that leave together (`mh_agent/network/pending.py`). A
-message with properties or a lifetime travels alone.
+pack, or a message with properties or a lifetime, travels alone. Runs serve a group that does not allow packs.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def coalesce(frames: Iterable[UpFrame]) -> Iterator[UpFrame]:
 
 
 def _is_plain(frame: Message) -> bool:
-    return not frame.lifetime and is_bare(frame.body)
+    return not frame.lifetime and frame.count == 1 and is_bare(frame.body)
 
 
 def _continues(before: Message, frame: Message) -> bool:

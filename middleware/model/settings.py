@@ -31,7 +31,7 @@ class Settings:
     """
 
     window_entries: int = 512
-    """The most entries, spooled ones included, that are sent to a host without an acknowledgement."""
+    """The most messages, spooled ones included, that are sent to a host without an acknowledgement."""
     window_bytes: int = MIB
     """The same limit in payload bytes."""
     frame_bytes: int = 48 << 10

@@ -18,6 +18,7 @@ from roamcast.middleware.model.delivery_log import (
     MEMBER,
     NO_COUNT,
     ORDER,
+    PACKED,
     SESSION,
     SUBSCRIBED,
     UNACKED,
@@ -38,6 +39,8 @@ def order_events(row: Row, own: int, duplicates: Container[MessageId]) -> list[L
     stamp = [number for pair in row.stamp for number in pair] if row.slot == own else ()
     sender = (row.host, row.incarnation, row.number, row.hlc, *row.sender_cursor)
     events = [Logged(ORDER, (row.position, row.slot, row.n, row.kind, *sender, row.addressee, row.size, stamp))]
+    if row.count > 1:
+        events.append(Logged(PACKED, (row.slot, row.n, row.count)))
     if duplicates and row.id in duplicates:
         events.append(Logged(DUPLICATE, (row.position, row.slot, row.n)))
     if row.expires:

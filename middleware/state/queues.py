@@ -49,7 +49,7 @@ class Family:
         """Move the end past the entry `last`, unless it is there already."""
         if last.position > self.last_position:
             self.last_position = last.position
-            self.end_rank = last.family_rank + 1
+            self.end_rank = last.family_rank + last.row.count
             self.end_offset = last.family_offset + last.row.size
 
 
@@ -68,7 +68,9 @@ class Queues:
         self.backlog = backlog
         ends = list(backlog.ends())
         self.queues = {
-            first.audience: Queue(_header(first), last.position, last.rank + 1, last.offset + last.row.size)
+            first.audience: Queue(
+                _header(first), last.position, last.rank + last.row.count, last.offset + last.row.size
+            )
             for first, last in ends
         }
         """The queues that have entries, by audience."""
@@ -83,7 +85,7 @@ class Queues:
                 family.bytes += last.offset + last.row.size - first.offset
                 family.extend(last)
         self.entries = sum(queue.end_rank - queue.head.rank for queue in self.queues.values())
-        """The number of entries in the backlog."""
+        """The number of entries in the backlog, with each message of a pack counted as one."""
         self.bytes = sum(queue.end_offset - queue.head.offset for queue in self.queues.values())
         """Their total payload size."""
         self._uncommitted: list[Write] = []
@@ -163,9 +165,9 @@ class Queues:
                 if audience > EVERYBODY:
                     self.topics[audience] = None
             queue.last_position = position
-            queue.end_rank = rank + 1
+            queue.end_rank = rank + row.count
             queue.end_offset = offset + row.size
-            self.entries += 1
+            self.entries += row.count
             self.bytes += row.size
             if self._senders is not None and self._counted_to is None:
                 self._senders.count(row, audience, 1)
@@ -241,7 +243,7 @@ class Queues:
                 guess = 4 * limit
 
     def size_after(self, audience: int, after: int) -> tuple[int, int]:
-        """Return the number and the total size of the entries of an audience or a wildcard after position `after`.
+        """Return the total count and size of the entries of an audience or a wildcard after position `after`.
 
         For a wildcard they include later entries that have been deleted. A subscriber that needs the first has none.
         """
@@ -255,7 +257,7 @@ class Queues:
         return (queue.end_rank - firsts[0].rank, queue.end_offset - firsts[0].offset) if firsts else (0, 0)
 
     def size_between(self, audience: int, first: BacklogEntry, upto: int) -> tuple[int, int] | None:
-        """Return the number and the total size of the entries of an audience or a wildcard from `first` to `upto`.
+        """Return the total count and size of the entries of an audience or a wildcard from `first` to `upto`.
 
         Return None if the entry that follows them is not committed yet.
         """

@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.backlog import EVERYBODY, NOBODY, queue_of
-from roamcast.middleware.model.host_frames import Data, TopicData
+from roamcast.middleware.model.host_frames import PACKS_VERSION, Data, TopicData
 from roamcast.middleware.model.rows import MESSAGE_KINDS, SUBSCRIPTION_KINDS, HostId, Item, Kind
 from roamcast.middleware.model.settings import SECOND, Settings
 from roamcast.middleware.state.queue_room import QUEUE_BYTES_MIN, QueueRoom
@@ -24,6 +25,8 @@ from roamcast.middleware.state.unread import Unread
 
 REFUSAL_BYTES_MIN = 64 << 10
 """The size of unread refusals that a sender may have, however small `sender_backlog_max` is."""
+PACK_SHARE = 32
+"""A pack may take one part in this many of a quota, or of a second's rate."""
 HOLD = "hold"
 """The value that is reported in place of a setting's name when a hold delays a message."""
 DISK_ROOM = "disk-room"
@@ -53,6 +56,18 @@ QUEUE_FULL = Refusal(
     "the queue is full: the messages that wait for these recipients take their share of the station's disk; try again "
     "when they have been read, or ask an operator to see `mss-station status`",
 )
+
+
+def pack_limits(station: StationState, host: int) -> tuple[int, int]:
+    """Return `Welcome.pack_limits`. A pack waits or is refused as a whole, so it may take only a little of a quota."""
+    settings = station.settings
+    if settings.lowest_version < PACKS_VERSION:
+        return 0, 0
+    rate, sizes = 0, [settings.recipient_backlog_max]
+    if not station.topics.senders.is_exempt(host):
+        rate, sizes = settings.sender_rate, [*sizes, settings.sender_byte_rate, settings.sender_backlog_max]
+    messages = min(packs.MESSAGES_MAX, rate // PACK_SHARE) if rate else packs.MESSAGES_MAX
+    return messages, min([packs.BYTES_MAX, *(size // PACK_SHARE for size in sizes if size)])
 
 
 def _note[K](times: dict[K, int], key: K, now: int) -> None:

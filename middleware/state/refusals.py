@@ -12,9 +12,9 @@ from dataclasses import replace
 from heapq import nlargest
 from itertools import chain
 
-from roamcast.middleware.model.backlog import BacklogMessage
+from roamcast.middleware.model.backlog import BacklogMessage, count_of
 from roamcast.middleware.model.host_frames import ABSENT_MAX, STORED_MAX
-from roamcast.middleware.model.rows import REFUSAL_KINDS, HostId, Row
+from roamcast.middleware.model.rows import REFUSAL_KINDS, HostId, Row, numbers_of
 from roamcast.middleware.model.writes import Write
 from roamcast.middleware.state.host_rules import REFUSED_KEPT
 from roamcast.middleware.state.station import StationState
@@ -26,7 +26,7 @@ def note_deleted(station: StationState, deleted: Iterable[Row | BacklogMessage])
     numbers: dict[int, set[int]] = {}
     for row in [row for row in deleted if row.kind in REFUSAL_KINDS]:
         if registry.state(row.host).may_lack_gap and station.is_current(HostId(row.host, row.incarnation)):
-            numbers.setdefault(row.host, set()).add(row.number)
+            numbers.setdefault(row.host, set()).update(numbers_of(row.number, count_of(row)))
     for host, added in numbers.items():
         state = registry.state(host)
         newest = sorted(added.union(state.discarded_refusals))[-ABSENT_MAX:]
@@ -47,7 +47,8 @@ def skipped_refusals(station: StationState, host_id: HostId, first_unacked: int)
     if len(state.refused) == REFUSED_KEPT:  # the table has no index of refused SUBs, and the state lacks some
         logged = (row for origin in table.origins for row in origin.rows if row.host == host and row.position)
     kept: Iterable[Row | BacklogMessage] = chain(station.queues.backlog.refusals(-host, ABSENT_MAX), logged)
-    numbers = {row.number for row in kept if row.kind in REFUSAL_KINDS and row.incarnation == incarnation}
+    refusals = (row for row in kept if row.kind in REFUSAL_KINDS and row.incarnation == incarnation)
+    numbers = {number for row in refusals for number in numbers_of(row.number, count_of(row))}
     numbers.update(state.discarded_refusals, state.refused)
     unconfirmed = {number for number in numbers if number >= first_unacked}
     return unconfirmed.union(nlargest(STORED_MAX, numbers - unconfirmed))

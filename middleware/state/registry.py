@@ -59,11 +59,12 @@ class Registry:
                 if row.kind in STATION_KINDS:
                     continue
                 if row.position is not None:
-                    self._raise_delivered((row.host, row.incarnation), row.number, row.slot)
+                    self.raise_delivered((row.host, row.incarnation), row.number, row.slot)
                 elif row.slot == own:
                     self.entered[row.host, row.incarnation] = row.number
 
-    def _raise_delivered(self, sender: tuple[int, int], number: int, slot: int) -> None:
+    def raise_delivered(self, sender: tuple[int, int], number: int, slot: int) -> None:
+        """Note that the station `slot` has accepted the message `number`, unless a later one has been delivered."""
         if number > self.delivered.get(sender, 0):
             self.delivered[sender], self.accepted_by[sender] = number, slot
 
@@ -94,7 +95,7 @@ class Registry:
             self.provisional.discard(host)
         if old is None or old.numbers is not state.numbers:
             for incarnation, number, slot in state.numbers:
-                self._raise_delivered((host, incarnation), number, slot)
+                self.raise_delivered((host, incarnation), number, slot)
         if old is not None and _has_one_more_change(state, old):
             if (change := state.changes[-1]).subscribes:
                 self.subscribers.setdefault(change.topic, set()).add(host)

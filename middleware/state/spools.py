@@ -51,7 +51,7 @@ class Spools:
         """Load the spool of `record` from the store's contents."""
         for position, slot, n, topic, sub in image.spools.get(record.key, ()):
             item = image.items[slot, n]
-            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, item.size, topic, sub)))
+            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, item.size, topic, sub, count=item.count)))
             record.spool_bytes += item.size
             self.use(slot, n)
 
@@ -76,11 +76,11 @@ class Spools:
         fresh = []
         references = []
         for position, holder in entries:
-            slot, n, size = holder.slot, holder.n, holder.size
+            slot, n, size, count = holder.slot, holder.n, holder.size, holder.count
             if self.use(slot, n):
-                fresh.append(SpoolItem(slot, n, holder.item, size))
+                fresh.append(SpoolItem(slot, n, holder.item, size, count=count))
             topic, sub = (holder.topic, holder.sub) if isinstance(holder, SpoolItem) else (0, (0, 0))
-            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, size, topic, sub)))
+            _append(record, SpoolEntry(position, SpoolItem(slot, n, None, size, topic, sub, count=count)))
             record.spool_bytes += size
             references.append((position, slot, n, topic, sub))
         return [SpoolAdd(record.key, tuple(references), tuple(fresh))]

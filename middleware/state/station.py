@@ -479,6 +479,7 @@ class StationState:
         topic: str = "",
         timestamp: int = 0,
         expires: int = 0,
+        count: int = 1,
     ) -> Row:
         """Append a log entry to this station's stream and persist it atomically with `more`.
 
@@ -487,7 +488,7 @@ class StationState:
         """
         stamp = self.causal.stamp()
         n = self.causal.sent[self.own]
-        self.hlc = max(self.wall, self.hlc + 1, timestamp)
+        self.hlc = max(self.wall, self.hlc + count, timestamp)  # each message of a pack has a timestamp of its own
         item = body
         if not host and kind is Kind.REPORT:  # the entry's id makes the key of this direct message unique
             item = self.encode_item(Item(self.own, n, REPORTER, self.own, n, Kind.MAIL, body, time=self.wall))
@@ -497,7 +498,7 @@ class StationState:
             times = (self.wall, expires) if kind in MESSAGE_KINDS else (0, 0)
             # Positional, because keywords would add about 1 us to every message.
             item = self.encode_item(
-                Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic, *times)
+                Item(self.own, n, name, incarnation & 0xFFFFFFFF, number, kind, body, *on_topic, *times, False, count)
             )
         row = Row(
             self.own,
@@ -514,6 +515,7 @@ class StationState:
             len(item),
             timestamp=timestamp,
             expires=expires,
+            count=count,
         )
         self.persist(PutRow(row), *more)
         self.fifo.accept_own(row, self.now)

@@ -15,7 +15,7 @@ from itertools import chain, groupby, takewhile
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from roamcast.middleware.model.backlog import EVERYBODY, BacklogMessage
+from roamcast.middleware.model.backlog import EVERYBODY, BacklogMessage, count_of
 from roamcast.middleware.model.host_state import Change, Sub
 from roamcast.middleware.model.rows import (
     FAMILIES_FROM,
@@ -134,9 +134,9 @@ def _on_subscription(row: Row | BacklogMessage, topic: int, subs: Subs) -> Spool
     sub = subs.get(topic)
     if topic >= FAMILIES_FROM and (to_all := subs.get(wildcard_of(topic))) and (not sub or sub.number < to_all.number):
         topic, sub = wildcard_of(topic), to_all
-    return (
-        None if sub is None else SpoolItem(row.slot, row.n, row.item, row.size, topic, (sub.slot, sub.n), row.expires)
-    )
+    if sub is None:
+        return None
+    return SpoolItem(row.slot, row.n, row.item, row.size, topic, (sub.slot, sub.n), row.expires, count_of(row))
 
 
 class _Span(NamedTuple):
@@ -193,7 +193,7 @@ def _from_backlog(
     previous = 0
     is_covered = station.duplicates.covers
     for row in readers[0] if len(readers) == 1 else merge(*readers, key=attrgetter("position")):
-        position, audience, slot, n, kind, _, _, _, payload, size, is_header_only, expires = row
+        position, audience, slot, n, kind, _, _, _, payload, size, is_header_only, expires, count = row
         if position > boundary:
             break
         if position == previous:  # it was read for a member and for its wildcard
@@ -211,7 +211,7 @@ def _from_backlog(
         elif not with_presence and kind is Kind.REPORT:
             yield position, as_expired(row)
         elif audience <= EVERYBODY:
-            yield position, SpoolItem(slot, n, payload, size, 0, (0, 0), expires)
+            yield position, SpoolItem(slot, n, payload, size, 0, (0, 0), expires, count)
         elif (item := _on_subscription(row, audience, current)) is not None:
             yield position, item
 
@@ -301,14 +301,18 @@ def _on_topic(
     floors = [entry(base, slot) for slot in range(station.table.width)]
     for position, row in _uncovered(station, base, station.table.on_topic(topic, after, upto)):
         if row.n > floors[row.slot]:
-            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub_id, row.expires)
+            yield position, SpoolItem(row.slot, row.n, row.item, row.size, topic, sub_id, row.expires, row.count)
 
 
 def in_flight(station: StationState, record: Record, after: int, upto: int) -> tuple[int, int]:
-    """Return upper bounds of the number and the total size of the pending entries in (after, upto]."""
+    """Return upper bounds of the messages and the bytes that the pending entries in (after, upto] take of a window.
+
+    The first entry counts as one message, because the application may have acknowledged all others of a pack.
+    """
     table = station.table
     size = table.bytes_between(after, upto)  # this includes other hosts' messages
-    if after >= table.first_logged - 1 and size <= station.settings.window_bytes // 4:
+    is_small = after >= table.first_logged - 1 and size <= station.settings.window_bytes // 4
+    if is_small and not table.packed_between(after, upto):
         subs, changes = subscriptions(station, record)
         if len(subs) <= upto - after and all(change.position <= after for change in changes):
             on_topics = sum(table.topic_count(topic, after, upto) for topic in applied(dict(subs), changes))
@@ -320,8 +324,10 @@ def in_flight(station: StationState, record: Record, after: int, upto: int) -> t
             return stored
         (entries, size), after = stored, stored_upto
     sent = takewhile(lambda item: item[0] <= upto, pending_entries(station, record, after))
-    sizes = [holder.size for _, holder in sent]
-    return entries + len(sizes), size + sum(sizes)
+    for _, holder in sent:
+        entries += holder.count if entries else 1
+        size += holder.size
+    return entries, size
 
 
 def _stored_in_flight(station: StationState, record: Record, after: int, upto: int) -> tuple[int, int] | None:
@@ -336,6 +342,7 @@ def _stored_in_flight(station: StationState, record: Record, after: int, upto: i
     base = base_of(station, record)
     after = max(after, _skip_to(station, record, base))
     entries = size = 0
+    oldest = upto + 1, 1
     for span in _spans(station, record.host_id.number, applied(dict(subs), changes), ()):
         first = next(queues.read(span.audience, after, 1), None)
         if first is None or first.position > upto:
@@ -346,14 +353,15 @@ def _stored_in_flight(station: StationState, record: Record, after: int, upto: i
             return None
         entries += counted[0]
         size += counted[1]
-    return entries, size
+        oldest = min(oldest, (first.position, first.row.count))
+    return entries - oldest[1] + 1, size
 
 
 def backlog_size(station: StationState, record: Record) -> tuple[int, int]:
     """Return the number and the total size of the host's unacknowledged messages in the backlog and its spool."""
     record = from_acknowledged(station, record)
     queues = station.queues
-    entries, size = len(record.spool), record.spool_bytes
+    entries, size = sum(one.item.count for one in record.spool), record.spool_bytes
     base = base_of(station, record)
     for span in _spans(station, record.host_id.number, *subscriptions(station, record)):
         queue = queues.queues.get(span.audience)  # a wildcard has none of its own

@@ -281,6 +281,8 @@ class StationCore:
             self.live.flush()
             if self.sessions.welcomes:
                 self.sessions.announce_first_frames()
+            if self.downlink.outdated:
+                self.uplink.refuse_outdated()
             if self.downlink.receivers:
                 self.uplink.prove_deliveries()
             self.bodies.run_timers(declare_lost=False)

@@ -108,10 +108,8 @@ class Delivery:
                 sender = row.host, row.incarnation
                 station.registry.delivered[sender], station.registry.accepted_by[sender] = row.number, row.slot
                 self._message_placed(row, place)
-            elif self._twins == [row]:
-                self._message_placed(row, place)
             elif self._twins:
-                self._message_placed(row, place, *self.reuse.twin_placed(row, self._twins))
+                self._twin_placed(row, place, self._twins)
             else:
                 self._duplicate_placed(row, place)
             if row.timestamp and row.asks:
@@ -122,8 +120,8 @@ class Delivery:
             self._live.placed()
 
     def _is_known(self, row: Row) -> bool:
-        """Return whether an entry with this sender and sequence number has been delivered under another id."""
-        return row.number <= self.station.registry.delivered.get((row.host, row.incarnation), 0)
+        """Return whether an entry with this sender and one of its sequence numbers has been delivered."""
+        return row.number - row.count < self.station.registry.delivered.get((row.host, row.incarnation), 0)
 
     def _is_hidden(self, row: Row) -> bool | None:
         """Return whether the next entry is a duplicate that no host receives; None if that takes further ticks."""
@@ -159,6 +157,11 @@ class Delivery:
             self._subscriptions.placed(row)
         else:
             station.persist(place, *more)
+
+    def _twin_placed(self, row: Row, place: PlaceRow, twins: list[Row]) -> None:
+        """Apply an entry that repeats the number of another message. A pack may also have further numbers."""
+        self.station.registry.raise_delivered((row.host, row.incarnation), row.number, row.slot)
+        self._message_placed(row, place, *(() if twins == [row] else self.reuse.twin_placed(row, twins)))
 
     def _retained(self, row: Row) -> list[Write]:
         station = self.station

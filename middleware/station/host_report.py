@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from roamcast.middleware.custody.waiting import is_waiting
 from roamcast.middleware.delivery.downlink import Downlink
 from roamcast.middleware.model.host_state import Contact, Link
-from roamcast.middleware.model.rows import TOPIC_KINDS, HostId, Kind, Row, SpoolItem, Vector, merged, raised
+from roamcast.middleware.model.rows import TOPIC_KINDS, HostId, Kind, Row, SpoolItem, Vector, merged, numbers_of, raised
 from roamcast.middleware.state.contact import contact_of, newest
 from roamcast.middleware.state.record import Record
 from roamcast.middleware.state.station import StationState
@@ -46,6 +46,7 @@ class Listing:
     """A record whose base covers what the host has acknowledged, and the earlier pages."""
     sent: Vector
     limit: int
+    """The number of messages at which the page ends, unless that would split a pack."""
     counts_all: bool
     """Whether the search goes on behind a full page."""
     messages: list[WaitingMessage] = field(default_factory=list)
@@ -131,24 +132,25 @@ class HostReport:
             if len(listing.messages) < listing.limit:
                 listing.listed_to = position
                 if is_waiting(holder, self.wall) and (row := self._row_of(holder)) is not None:
-                    listing.messages.append(self._describe(row, listing.sent))
-                    listing.waiting += 1
-            else:
-                listing.waiting += is_waiting(holder, self.wall)
-        listing.is_done = len(found) < step or (listing.waiting > listing.limit and not listing.counts_all)
+                    listing.messages += self._describe(row, listing.sent)
+                    listing.waiting += row.count
+            elif is_waiting(holder, self.wall):
+                listing.waiting += holder.count
+        listing.is_done = len(found) < step or (listing.waiting > len(listing.messages) and not listing.counts_all)
 
     def continuation(self, listing: Listing) -> Vector | None:
         """Return the `after` of the next page, which is valid at every station; None if no message follows."""
-        if listing.is_done and listing.waiting <= listing.limit:
+        if listing.is_done and listing.waiting <= len(listing.messages):
             return None
         return merged(listing.record.stream.base, self.station.table.vector_at(listing.listed_to)) or (0,)
 
     def _row_of(self, holder: Row | SpoolItem) -> Row | None:
         return holder if isinstance(holder, Row) else self.station.table.find(holder.slot, holder.n)
 
-    def _describe(self, row: Row, sent: Vector) -> WaitingMessage:
+    def _describe(self, row: Row, sent: Vector) -> list[WaitingMessage]:
         station = self.station
-        key = station.name_of(row.host), row.incarnation & 0xFFFFFFFF, row.number
+        sender = station.name_of(row.host), row.incarnation & 0xFFFFFFFF
         topic = station.topic_name(row.addressee) if row.kind in TOPIC_KINDS else None
         is_sent = station.duplicates.covers(sent, row)
-        return WaitingMessage(key, row.kind, topic, row.size, row.hlc, row.expires, is_sent)
+        rest = row.kind, topic, row.size // row.count, row.hlc, row.expires, is_sent
+        return [WaitingMessage((*sender, number), *rest) for number in numbers_of(row.number, row.count)]

@@ -111,7 +111,7 @@ class CoreStatus:
     def waiting_for(self, absence: Absence) -> tuple[int, PendingEntry] | None:
         """Return the number of an absent host's messages and the first one; None if it has none.
 
-        The cost does not depend on their number. From `READ_PER_HOST` on, the count comes from the sizes of queues, and
+        The cost does not depend on its backlog. From `READ_PER_HOST` on, the count comes from the sizes of queues, and
         includes messages that have expired.
 
         Raises:
@@ -124,13 +124,18 @@ class CoreStatus:
         first = list(islice(takewhile(lambda each: each[0] <= upto, pending), READ_PER_HOST))
         unexpired = [each for each in first if not has_expired(each[1].expires, station.wall)]
         if len(first) < READ_PER_HOST:
-            return (len(unexpired), unexpired[0]) if unexpired else None
+            return (sum(holder.count for _, holder in unexpired), unexpired[0]) if unexpired else None
         if not (unexpired or absence.has_messages()):
             return None
         after = min(upto, max(first[0][0], table.first_logged) - 1)
         topics = (topic for topic in subs_after(station, record, upto) if topic < PRESENCE)
-        count = backlog_size(station, record)[0] + table.pending_count(record.host_id.number, after, upto)
-        return count + sum(table.topic_count(topic, after, upto) for topic in topics), (unexpired or first[-1:])[0]
+        if table.packed_between(after, upto):  # the indexes count entries
+            logged = pending_entries(station, record, after, with_presence=False)
+            count = sum(holder.count for _, holder in takewhile(lambda each: each[0] <= upto, logged))
+        else:
+            count = table.pending_count(record.host_id.number, after, upto)
+            count += sum(table.topic_count(topic, after, upto) for topic in topics)
+        return backlog_size(station, record)[0] + count, (unexpired or first[-1:])[0]
 
     def time_of(self, pending: PendingEntry) -> int:
         """Return the UTC time at which a station has accepted a waiting message; 0 if only a spool has it.

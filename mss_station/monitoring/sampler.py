@@ -158,12 +158,12 @@ class Sampler:
             if type(write) is PutRow:
                 row = write.row
                 if row.slot != own:
-                    replicated += row.kind in MESSAGE_KINDS
+                    replicated += row.count if row.kind in MESSAGE_KINDS else 0
                 elif row.kind in MESSAGE_KINDS:
-                    accepted += 1
+                    accepted += row.count
                     size += row.size
                 elif row.kind is Kind.REFUSED:
-                    refused += 1
+                    refused += row.count
         if accepted:
             self._metrics.count("messages_accepted", accepted)
             self._metrics.count("accepted_bytes", size)

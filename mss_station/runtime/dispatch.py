@@ -138,8 +138,9 @@ class Dispatcher:
             self.rollback_reason = HOST_EVIDENCE.format(**effect.fields) if "host" in effect.fields else REMEDY
 
     def _encoded(self, holders: Sequence[tuple[int, Row | SpoolItem]]) -> list[tuple[int, bytes]]:
-        """Return the entries of a frame for hosts, each with its payload in place of its holder."""
-        entries = [(position, holder.item) for position, holder in holders if holder.item is not None]
+        """Return the entries of a frame for hosts, each with its payload or placeholder in place of its holder."""
+        wall = self._wall
+        entries = [(at, item_as_of(one.item, wall, one.count)) for at, one in holders if one.item is not None]
         if len(entries) == len(holders):
             return entries
         evicted = [(holder.slot, holder.n) for _, holder in holders if holder.item is None]
@@ -150,22 +151,19 @@ class Dispatcher:
             item = self._item(holder) if holder.item is None else holder.item
             if item is None:
                 raise InvariantError(f"message ({holder.slot}, {holder.n}) is pending for a host but not in the store")
-            entries.append((position, item))
+            entries.append((position, item_as_of(item, wall, holder.count)))
         return entries
 
     def _deliver_retained(self, effect: DeliverRetained) -> None:
         self._metrics.count("frames_to_hosts")
         self._metrics.count("deliveries", len(effect.entries))
-        entries = self._with_placeholders(self._encoded(effect.entries))
+        entries = self._encoded(effect.entries)
         self._hosts.deliver((cast(bytes, effect.channel),), encode_page(effect.page, entries, effect.is_last))
 
-    def _with_placeholders(self, entries: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
-        return [(position, item_as_of(item, self._wall)) for position, item in entries]
-
     def _deliver(self, effect: Deliver) -> None:
-        entries = self._with_placeholders(self._encoded(effect.entries))
+        entries = self._encoded(effect.entries)
         self._metrics.count("frames_to_hosts")
-        self._metrics.count("deliveries", len(entries) * len(effect.channels))
+        self._metrics.count("deliveries", sum([one.count for _, one in effect.entries]) * len(effect.channels))
         encoded: list[tuple[int, int, int]] = []
         data = encode_msg(effect.prev, effect.last, entries, effect.skipped, effect.clock, encoded)
         record_frame(effect.records, effect.last, encoded)

@@ -13,7 +13,16 @@ from zlib import crc32
 
 from roamcast.middleware.errors import InvariantError
 from roamcast.middleware.model.backlog import BacklogEntry, BacklogMessage
-from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, REFUSAL_KINDS, Kind, Vector, is_wildcard
+from roamcast.middleware.model.rows import (
+    COUNT_SHIFT,
+    FAMILIES_FROM,
+    HOST_BITS,
+    KIND_MASK,
+    REFUSAL_KINDS,
+    Kind,
+    Vector,
+    is_wildcard,
+)
 from roamcast.mss_station.store import columns, inventory
 from roamcast.mss_station.store.checksums import Corrupt, Values
 from roamcast.mss_station.store.columns import KINDS, NUMBER_BITS, NUMBER_MASK, UNSIGNED_MASK, message_key
@@ -44,7 +53,7 @@ MESSAGES_OF_AUDIENCE: Final = f"{SELECT_MESSAGES} {AUDIENCE_PAGE}"
 MESSAGES_OF_FAMILY: Final = f"{SELECT_MESSAGES} {FAMILY_PAGE}"
 REFUSALS: Final = (
     f"{SELECT_MESSAGES} INDEXED BY backlog_by_audience WHERE audience = ?"
-    f" AND kind IN {tuple(sorted(map(int, REFUSAL_KINDS)))} ORDER BY position DESC LIMIT ?"
+    f" AND kind & {KIND_MASK} IN {tuple(sorted(map(int, REFUSAL_KINDS)))} ORDER BY position DESC LIMIT ?"
 )
 OF_STREAM: Final = f"{SELECT} WHERE id <= (? << {NUMBER_BITS} | {NUMBER_MASK}) AND id > ? ORDER BY id LIMIT ?"
 FOLLOWING: Final = f"{SELECT} WHERE position > ?2 ORDER BY position LIMIT ?3"
@@ -84,7 +93,7 @@ def _messages(found: list[Values]) -> list[BacklogMessage]:
                 audience,
                 key >> NUMBER_BITS,
                 key & NUMBER_MASK,
-                KINDS[kind] if kind in KINDS else Kind(kind),
+                KINDS[kind] if kind in KINDS else Kind(kind & KIND_MASK),
                 host,
                 incarnation & UNSIGNED_MASK,
                 number,
@@ -92,6 +101,7 @@ def _messages(found: list[Values]) -> list[BacklogMessage]:
                 size if checksum >= 0 else columns.absent_size(key, checksum, size),
                 checksum < 0,
                 expires,
+                (kind >> COUNT_SHIFT) + 1,
             ),
         )
         for position, audience, key, kind, host, incarnation, number, expires, checksum, size, _, item in found

@@ -14,7 +14,7 @@ from itertools import chain, starmap
 from typing import Any, Final
 
 from roamcast.middleware.errors import InvariantError
-from roamcast.middleware.model.rows import HostId, Kind, MessageId, Row, Vector
+from roamcast.middleware.model.rows import COUNT_SHIFT, KIND_MASK, HostId, Kind, MessageId, Row, SpoolItem, Vector
 from roamcast.middleware.model.writes import HostEntry, Legacy, RecordImage, RecordKey
 from roamcast.mss_station.store.checksums import Corrupt
 
@@ -22,6 +22,8 @@ NUMBER_BITS: Final = 40
 NUMBER_MASK: Final = (1 << NUMBER_BITS) - 1
 SLOT_MAX: Final = (1 << 63 - NUMBER_BITS) - 1
 UNSIGNED_MASK: Final = (1 << 64) - 1
+CRC_BITS: Final = 32
+CRC_MASK: Final = (1 << CRC_BITS) - 1
 
 KINDS: Final = {int(kind): kind for kind in Kind}
 _STAMP_PAIR: Final = struct.Struct("<IQ")
@@ -92,7 +94,7 @@ def row_columns(entry: Row, position: int | None) -> tuple[Any, ...]:
         slot << NUMBER_BITS | n,
         position,
         entry.hlc,
-        int(entry.kind),
+        entry.kind | entry.count - 1 << COUNT_SHIFT,
         entry.host,
         signed(entry.incarnation),
         entry.number,
@@ -121,7 +123,7 @@ def row(key: int, position: int | None, header: tuple[Any, ...]) -> Row:
         n,
         stamp(pairs),
         hlc,
-        KINDS[kind] if kind in KINDS else Kind(kind),
+        KINDS[kind] if kind in KINDS else Kind(kind & KIND_MASK),
         host,
         incarnation & UNSIGNED_MASK,
         number,
@@ -134,6 +136,7 @@ def row(key: int, position: int | None, header: tuple[Any, ...]) -> Row:
         None,
         timestamp,
         expires,
+        (kind >> COUNT_SHIFT) + 1,
     )
 
 
@@ -144,14 +147,20 @@ def absent_size(key: int, checksum: int, length: int) -> int:
     return -checksum
 
 
-def item_columns(item: bytes) -> tuple[int, int, bytes]:
-    """Return the last values of a row with a payload: its checksum, its length and itself."""
-    return zlib.crc32(item), len(item), item
+def item_columns(item: bytes, count: int = 1) -> tuple[int, int, bytes]:
+    """Return the last values of a row with a payload: its checksum, its length and itself. `count` is for a spool."""
+    return zlib.crc32(item) | count - 1 << CRC_BITS, len(item), item
+
+
+def spool_item(key: int, checksum: int, size: int) -> SpoolItem:
+    """Decode a row of `spool_item` without its payload."""
+    payload = None if size else item(key, checksum, b"")
+    return SpoolItem(*message_id(key), payload, size, count=(checksum >> CRC_BITS) + 1)
 
 
 def item(key: int, checksum: int, content: bytes) -> bytes | None:
     """Return the payload of a message, or None if it is header-only. Raises ValueError if the checksum is wrong."""
-    if type(content) is bytes and zlib.crc32(content) == checksum:
+    if type(content) is bytes and checksum >= 0 and zlib.crc32(content) == checksum & CRC_MASK:
         return content
     if checksum < 0 and content == b"":
         return None

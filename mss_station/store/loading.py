@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from roamcast.middleware.model.backlog import Backlog
-from roamcast.middleware.model.rows import CONTROL_KINDS, SpoolItem
+from roamcast.middleware.model.rows import CONTROL_KINDS
 from roamcast.middleware.model.writes import DurableState, Stream
 from roamcast.mss_station.store import columns
 from roamcast.mss_station.store.checksums import Corrupt
@@ -62,8 +62,7 @@ def load_state(
         entries = state.spools.setdefault((host, columns.unsigned(incarnation), arrival_epoch), [])
         entries.append((pos, *columns.message_id(message), topic, columns.message_id(sub)))
     for key, checksum, size in SPOOL_ITEM.all(connection):
-        slot, n = columns.message_id(key)
-        state.items[slot, n] = SpoolItem(slot, n, None if size else columns.item(key, checksum, b""), size)
+        state.items[columns.message_id(key)] = columns.spool_item(key, checksum, size)
     state.duplicates = load_duplicates(connection)
     state.last = load_values(connection)
     load_group(connection, state)

@@ -5,7 +5,8 @@
 -- same bits. Blobs are little-endian: a vector has 8 bytes per slot; a `stamp` (vector timestamp) has a 4-byte slot and
 -- an 8-byte value per entry. The key of message (slot, n) is slot << 40 | n. An `item` is an encoded payload.
 -- A `checksum` covers all other columns of its row (checksums.py). Of an `item` it covers the length and the
--- `item_checksum`, which is the CRC-32 of the payload.
+-- `item_checksum`, which is the CRC-32 of the payload. A pack of c messages has c - 1 above the low 8 bits of its `kind`,
+-- and in `spool_item` above the low 32 bits of its `item_checksum`.
 
 CREATE TABLE self (
     one INTEGER PRIMARY KEY CHECK (one = 1),

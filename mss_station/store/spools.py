@@ -82,7 +82,7 @@ def write_items(connection: Connection, items: Mapping[MessageId, SpoolItem | No
         payload = find_payload(connection, key) if item.item is None else item.item
         if payload is None:
             raise InvariantError("a spooled message has no payload in the write, the log, the backlog or the spool")
-        SPOOL_ITEM.put(connection, [(key, *item_columns(payload))])
+        SPOOL_ITEM.put(connection, [(key, *item_columns(payload, item.count))])
         stored.append(key)
     deleted = SPOOL_ITEM.delete(connection, SPOOL_ITEM.by_key, zip(dropped))
     # A damaged page can hide a row from its deletion, and the payload would then stay for ever.

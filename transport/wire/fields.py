@@ -11,9 +11,10 @@ from itertools import pairwise
 from typing import Any, Final
 
 from roamcast.middleware.errors import ensure
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.host_state import HostState, pack_state, unpack_progress, unpack_state
 from roamcast.middleware.model.live_past import Past
-from roamcast.middleware.model.rows import HostId, Kind, Row, SpoolItem, Vector
+from roamcast.middleware.model.rows import COUNT_SHIFT, KIND_MASK, HostId, Kind, Row, SpoolItem, Vector
 from roamcast.middleware.model.timeline import RUN_IDS
 from roamcast.transport import limits
 from roamcast.transport.limits import COUNTER_MAX, INT64_MAX, SLOT_MAX
@@ -27,6 +28,7 @@ ROW_KINDS: Final = tuple(Kind)
 _PROGRESS_KINDS: Final = frozenset({Kind.ENROL, Kind.BIND, Kind.JOIN, Kind.PROGRESS})
 SPOOLED_PLAIN: Final = 3
 SPOOLED_ON_TOPIC: Final = 6
+SPOOLED_PACK: Final = 7
 """Array lengths of a spool entry without and with a topic."""
 RUNS_MAX: Final = 1 << 16
 """The most runs that a frame names."""
@@ -140,10 +142,12 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         and 0 <= number <= INT64_MAX
         and 0 <= epoch <= INT64_MAX
         and limits.INT64_MIN <= cursor <= INT64_MAX
-        and 0 <= kind < len(ROW_KINDS)
+        and kind & KIND_MASK < len(ROW_KINDS)
+        and 0 <= kind >> COUNT_SHIFT < packs.MESSAGES_MAX
         and 0 <= addressee <= INT64_MAX
     ):
         raise reader.error("a number of the row is out of range")
+    kind, messages = kind & KIND_MASK, (kind >> COUNT_SHIFT) + 1
     steps = None
     if is_short:
         hlc, stamp, steps = read_deltas(reader)
@@ -171,6 +175,7 @@ def read_row(reader: Reader, origin: int, before: int = 0, may_be_short: bool = 
         steps,
         timestamp,
         expires,
+        messages,
     )
 
 
@@ -197,7 +202,8 @@ def plain_row(row: Row, before: int = 0) -> list[Any]:
     """Return the plain form of a log entry, without its origin. `before` is as in `read_row`."""
     ensure(row.item is not None or row.lean, f"row {row.id} is sent without its item")
     epoch, cursor = row.sender_cursor
-    header = [row.host, row.incarnation, row.number, epoch, cursor, int(row.kind), row.addressee]
+    kind = row.kind | row.count - 1 << COUNT_SHIFT
+    header = [row.host, row.incarnation, row.number, epoch, cursor, kind, row.addressee]
     body: Any = row.size if row.lean else row.item
     if row.timestamp or row.expires:
         ensure(not (row.lean and row.timestamp), f"header-only row {row.id} has a timestamp")
@@ -208,22 +214,25 @@ def plain_row(row: Row, before: int = 0) -> list[Any]:
 
 
 def _read_spool_item(reader: Reader) -> SpoolItem:
-    count = reader.count(SPOOLED_ON_TOPIC)
-    if count not in (SPOOLED_PLAIN, SPOOLED_ON_TOPIC):
-        raise reader.error(f"array of {SPOOLED_PLAIN} or {SPOOLED_ON_TOPIC} expected")
+    count = reader.count(SPOOLED_PACK)
+    if count not in (SPOOLED_PLAIN, SPOOLED_ON_TOPIC, SPOOLED_PACK):
+        raise reader.error(f"array of {SPOOLED_PLAIN}, {SPOOLED_ON_TOPIC} or {SPOOLED_PACK} expected")
     slot = SLOT.read(reader)
     n = COUNTER.read(reader)
     item = reader.octets(0, limits.ITEM_BYTES_MAX)
     if count == SPOOLED_PLAIN:
         return SpoolItem(slot, n, item, len(item))
-    topic = integer(1, INT64_MAX).read(reader)
+    topic = reader.integer(0 if count == SPOOLED_PACK else 1, INT64_MAX)
     sub = (SLOT.read(reader), COUNTER.read(reader))
-    return SpoolItem(slot, n, item, len(item), topic, sub)
+    messages = reader.integer(2, packs.MESSAGES_MAX) if count == SPOOLED_PACK else 1
+    return SpoolItem(slot, n, item, len(item), topic, sub, count=messages)
 
 
 def _plain_spool_item(entry: SpoolItem) -> list[Any]:
     ensure(entry.item is not None, f"spool entry {(entry.slot, entry.n)} is sent without its item")
     plain = [entry.slot, entry.n, entry.item]
+    if entry.count > 1:
+        return [*plain, entry.topic, *entry.sub, entry.count]
     return [*plain, entry.topic, *entry.sub] if entry.topic else plain
 
 

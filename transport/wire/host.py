@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from roamcast.middleware.model import host_frames as frames
-from roamcast.middleware.model import payloads
+from roamcast.middleware.model import packs, payloads
 from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment
 from roamcast.middleware.model.rows import CONTROL_KINDS, VALUE_KINDS, Item, Kind
 from roamcast.transport import limits
@@ -43,14 +43,16 @@ from roamcast.transport.wire.schema import (
 ITEM_ELEMENTS: Final = 7
 TOPIC_ELEMENTS: Final = 9
 """The shortest array lengths of an item without and with a topic."""
-ADDED_ELEMENTS: Final = 4
-"""The elements that may follow: the properties, `time` with `expires`, and `is_placeholder`."""
+ADDED_ELEMENTS: Final = 5
+"""The elements that may follow: the properties, `time` with `expires`, `is_placeholder`, and `count`."""
 ITEM_KINDS: Final = {int(kind): kind for kind in Kind if kind not in CONTROL_KINDS | {Kind.REPORT}}
 """The kinds that a host can receive, by their number on the wire."""
 _FIRST_KIND_WITH_TOPIC: Final = int(Kind.TOPIC)
 LIVE_KINDS: Final = (Kind.BROADCAST, Kind.MAIL, Kind.TOPIC)
 DATA_KINDS: Final = (Kind.TOPIC, Kind.RETAINED, Kind.SUB, Kind.UNSUB)
 """The kinds that a host can send in TOPIC_DATA."""
+PACK_KINDS: Final = LIVE_KINDS
+_COUNT: Final = integer(1, packs.MESSAGES_MAX)
 
 
 def read_item(reader: Reader) -> Item:
@@ -88,8 +90,19 @@ def read_item(reader: Reader) -> Item:
         item.expires = reader.integer(0, INT64_MAX) if extra > 2 else 0
         if extra > 3:
             item.is_placeholder = FLAG.read(reader)
+        if extra > 4:
+            item.count = _COUNT.read(reader)
             reader.extras(extra - ADDED_ELEMENTS)
+            if item.count > 1 and item.kind is not Kind.REFUSED:
+                _check_pack(reader, item.kind, None if item.is_placeholder else item.body, item.count)
     return item
+
+
+def _check_pack(reader: Reader, kind: Kind, payload: bytes | None, count: int) -> None:
+    if kind not in PACK_KINDS:
+        raise reader.error(f"kind {kind:d} is not allowed in a pack")
+    if payload is not None and not packs.is_valid(payload, count):
+        raise reader.error(f"the body is not a pack of {count} messages and at most {packs.BYTES_MAX} bytes")
 
 
 def plain_item(item: Item) -> list[Any]:
@@ -98,11 +111,15 @@ def plain_item(item: Item) -> list[Any]:
     plain = [item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), body]
     if item.kind >= _FIRST_KIND_WITH_TOPIC:
         plain += item.topic, item.hlc
-    has_times = item.time or item.expires or item.is_placeholder
+    has_times = item.time or item.expires or item.is_placeholder or item.count > 1
     if properties or has_times:
         plain.append(plain_properties(properties) if properties else None)
     if has_times:  # `expires` is written even if it is 0, because `host_fast.item_as_of` reads it from the end
-        plain += (item.time, item.expires, True) if item.is_placeholder else (item.time, item.expires)
+        plain += item.time, item.expires
+        if item.count > 1:
+            plain += item.is_placeholder, item.count
+        elif item.is_placeholder:
+            plain.append(True)
     return plain
 
 
@@ -184,6 +201,17 @@ def _read_live_kind(reader: Reader) -> Kind:
 LIVE_KIND: Final = Field(_read_live_kind, int)
 
 
+class _DataLayout[F: (frames.Data, frames.TopicData)](MessageLayout[F]):
+    """DATA or TOPIC_DATA, which may be a pack."""
+
+    def read(self, reader: Reader, count: int) -> F:
+        frame = MessageLayout.read(self, reader, count)
+        if frame.count > 1:
+            kind = frame.kind if isinstance(frame, frames.TopicData) else Kind.MAIL
+            _check_pack(reader, kind, frame.body, frame.count)
+        return frame
+
+
 class _MsgLayout(Layout[frames.Msg]):
     """MSG, whose entries are the flat array [step, item, step, item, ...]. A step is the increase in position."""
 
@@ -231,7 +259,7 @@ _RUN_BODIES = array(_RUN_BODY, frames.RUN_MESSAGES_MAX)
 _RUN_STAMPED_BODIES = array(group(_RUN_BODY, NATURAL), frames.RUN_MESSAGES_MAX)
 _PAGE_ENTRIES = array(group(NATURAL, Field(read_item, plain_item)), limits.MSG_ENTRIES_MAX)
 _DATA_KIND = Field(_read_data_kind, int)
-_LIFETIME = (NATURAL, NATURAL)
+_LATER = (NATURAL, NATURAL, _COUNT)
 _PROOF = octets(0, frames.PROOF_BYTES_MAX)
 _PASS = octets(0, 128)
 _TOKEN = optional(record(frames.ResumeToken, VECTOR, VECTOR, VECTOR))
@@ -255,9 +283,18 @@ UP: Final[LinkSchema[frames.UpFrame]] = LinkSchema(
         added=(_TOKEN, group(NATURAL, NATURAL), _PROOF, NATURAL, VECTOR, _PASS),
     ),
     Layout(2, frames.Ack, NATURAL, POSITION, added=(VECTOR,)),
-    MessageLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY, later=_LIFETIME),
-    MessageLayout(
-        24, frames.TopicData, NATURAL, NATURAL, POSITION, _DATA_KIND, _TOPIC, _BODY, added=(NATURAL,), later=_LIFETIME
+    _DataLayout(3, frames.Data, NATURAL, NATURAL, POSITION, optional(NAME), _BODY, later=_LATER),
+    _DataLayout(
+        24,
+        frames.TopicData,
+        NATURAL,
+        NATURAL,
+        POSITION,
+        _DATA_KIND,
+        _TOPIC,
+        _BODY,
+        added=(NATURAL,),
+        later=_LATER,
     ),
     Layout(4, frames.Ping, NATURAL, POSITION, added=(VECTOR, NATURAL, _PASS)),
     Layout(5, frames.Detach, NATURAL),
@@ -291,7 +328,7 @@ DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
         _ABSENT,
         _ENDED,
         NATURAL,
-        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL, FLAG, optional(POSITION)),
+        added=(_GRANT, _PROOF, NATURAL, FLAG, NATURAL, FLAG, optional(POSITION), group(NATURAL, NATURAL)),
     ),
     _MsgLayout(9, frames.Msg, POSITION, POSITION, Field(_read_entries), added=(Field(_read_skipped), NATURAL)),
     Layout(10, frames.Uack, NATURAL, NATURAL, SLOT, COUNTER, added=(_PROOF,)),

@@ -43,9 +43,10 @@ def decode_item(data: bytes) -> Item:
     return read_whole(data, limits.ITEM_BYTES_MAX, read_item)
 
 
-def item_as_of(data: bytes, wall: int) -> bytes:
+def item_as_of(data: bytes, wall: int, count: int = 1) -> bytes:
     """Apply `Item.as_of` to an encoded item: return `data` itself unless it has expired at the UTC time `wall`."""
-    if data[-9] != _UINT64_HEAD or not has_expired(int.from_bytes(data[-8:]), wall):  # `expires` is the last element
+    end = len(data) if count == 1 else len(data) - 1 - len(_SMALL[count])  # only a pack has elements after `expires`
+    if data[end - 9] != _UINT64_HEAD or not has_expired(int.from_bytes(data[end - 8 : end]), wall):
         return data
     item = decode_item(data)
     return encode_item(item.as_of(wall)) if item.expires else data

@@ -8,7 +8,7 @@ from typing import Any
 
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.host_frames import Msg
-from roamcast.middleware.model.reports import tag_of
+from roamcast.middleware.model.reports import ASKING_HEADER, tag_of
 from roamcast.middleware.model.rows import Item, Kind
 
 TRACED_FIELDS = ("epoch", "last", "last_epoch", "cursor", "last_number", "number", "at")
@@ -19,6 +19,8 @@ def encode_item(item: Item) -> bytes:
     plain = (item.slot, item.n, item.sender, item.incarnation32, item.number, int(item.kind), item.body)
     dates = (item.time, item.expires) if item.expires else ()
     fields: tuple[Any, ...] = (*plain, item.topic, item.hlc, *dates) if item.topic or dates else plain
+    if item.count > 1:
+        fields = (*plain, item.topic, item.hlc, item.time, item.expires, False, item.count)
     return marshal.dumps(fields, 2)
 
 
@@ -31,13 +33,13 @@ def decode_item(data: bytes) -> Item:
 
 def with_request(body: bytes, value: str = "") -> bytes:
     """Return the payload of a message that asks for an arrival report. No other message has properties."""
-    return payloads.join(f"?{value}".encode(), body)
+    return payloads.join(f"{ASKING_HEADER}{value}".encode(), body)
 
 
 def split_request(payload: bytes) -> tuple[bytes, int]:
     """Reverse `with_request`: return the body and the request's tag, which is 0 for any other message."""
     request, body = payloads.split(payload)
-    return (body, tag_of(request[1:].decode())) if request else (payload, 0)
+    return (body, tag_of(request[len(ASKING_HEADER) :].decode())) if request else (payload, 0)
 
 
 def brief(frame: Any) -> str:

@@ -124,7 +124,9 @@ def _encodable(station: Station) -> Station:
 
 def _message(payload: bytes, to: str | None, kind: Kind) -> tuple[str, str | None, Kind, dict[str, Any] | None]:
     request, body = payloads.split(payload)  # the simulator's own form, of `with_request`
-    properties = {"headers": {ASKING_HEADER: request[1:].decode()}, "inReplyTo": None} if request else None
+    properties = (
+        {"headers": {ASKING_HEADER: request[len(ASKING_HEADER) :].decode()}, "inReplyTo": None} if request else None
+    )
     return body.hex(), to, Kind.MAIL if kind is Kind.BROADCAST and to is not None else kind, properties
 
 

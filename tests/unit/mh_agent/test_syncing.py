@@ -312,5 +312,5 @@ def test_messages_behind_an_unconfirmed_one_leave_together(attach, station, monk
     elif cause == "live message":
         agent.broadcast(b"live", deadline=60)
     elif cause == "full":
-        agent.send_many("bob", [b"x"] * pending.HELD_FRAMES_MAX)
+        agent.send_many("bob", [b"x"] * pending.HELD_MESSAGES_MAX)
     assert [station.expect(Data).body for _ in BODIES] == BODIES

@@ -1,0 +1,65 @@
+"""The packs of which the application has been given only some messages.
+
+Cursor, resume token and late acknowledgements pass a pack with its last message, so a station replays the whole pack
+until then. The agent recognises it by its fingerprint, because a resent pack has another id, and continues behind the
+messages that this process has delivered or that an earlier one has acknowledged.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import final
+
+from roamcast.middleware.mobile_host.fingerprints import fingerprint_of, key_of, row_of
+from roamcast.middleware.mobile_host.optional_facts import PackAcked, update_open_packs
+from roamcast.middleware.model.rows import Item
+
+
+@dataclass(slots=True, eq=False)
+class OpenPack:
+    """The progress in one pack."""
+
+    fingerprint: bytes
+    given: int = 0
+    """The number of its messages that need no delivery."""
+    acked: int = 0
+    """The number of those that are acknowledged."""
+
+
+@final
+@dataclass(slots=True)
+class Part:
+    """The delivery of a message that is not the last of its pack."""
+
+    token: int
+    pack: OpenPack
+    count: int
+    """The number of the pack's messages up to this one."""
+
+
+class OpenPacks:
+    """The open packs of one host. They outlive an incarnation, because the next one's stream may repeat them."""
+
+    def __init__(self, stored: dict[bytes, int]) -> None:
+        self._packs = {fingerprint: OpenPack(fingerprint, count, count) for fingerprint, count in stored.items()}
+        self._saved = dict(stored)
+
+    def open(self, item: Item) -> OpenPack:
+        """Return the progress in a pack whose turn has come."""
+        fingerprint = fingerprint_of(row_of(item)) + item.count.to_bytes()
+        if item.is_placeholder:  # without the body, the checksum differs
+            fingerprint = next((known for known in self._packs if key_of(known) == key_of(fingerprint)), fingerprint)
+        return self._packs.setdefault(fingerprint, OpenPack(fingerprint))
+
+    def acknowledge(self, pack: OpenPack, count: int) -> PackAcked:
+        """Return the fact that `count` messages of the pack are acknowledged."""
+        pack.acked = count
+        fact = PackAcked(pack.fingerprint, count)
+        for dropped in update_open_packs(self._saved, fact):
+            self._packs.pop(dropped, None)
+        return fact
+
+    def close(self, pack: OpenPack) -> list[PackAcked]:
+        """Forget a pack whose last message is acknowledged. Return the facts for that."""
+        self._packs.pop(pack.fingerprint, None)
+        return [] if self._saved.pop(pack.fingerprint, None) is None else [PackAcked(pack.fingerprint, 0)]
