@@ -39,6 +39,7 @@ from roamcast.middleware.model.rows import (
     Item,
     Kind,
     Row,
+    numbers_of,
     wildcard_of,
 )
 from roamcast.middleware.model.writes import Write
@@ -89,9 +90,11 @@ class _Index:
 
     def find(self, row: Row) -> tuple[Sequence[int], bool]:
         """Return the `n` of the entries that share a key with `row`, and whether none can lie beyond `end`."""
-        firsts, lasts, entries = self.senders.get((row.host, row.incarnation), ((), (), ()))
+        if (sender := (row.host, row.incarnation)) not in self.senders:
+            return (), False
+        firsts, lasts, entries = self.senders[sender]
         found = entries[bisect_right(lasts, row.number - row.count) : bisect_right(firsts, row.number)]
-        return found, bool(lasts) and lasts[-1] >= row.number
+        return found, lasts[-1] >= row.number
 
 
 class ReusedNumbers:
@@ -217,12 +220,8 @@ class ReusedNumbers:
         writes: list[Write] = []
         if (state := registry.states.get(row.host)) is not None:
             known = state.reused_by(row.incarnation)
-            ends = [
-                *known[:1],
-                *known[-1:],
-                *(n for one in (row, *twins) for n in (one.number - one.count + 1, one.number)),
-            ]
-            reused = Reused(row.incarnation, min(ends), max(ends))
+            spans = [span for span in (known, *(numbers_of(one.number, one.count) for one in (row, *twins))) if span]
+            reused = Reused(row.incarnation, min(span[0] for span in spans), max(span[-1] for span in spans))
             others = [one for one in state.reused if one.incarnation != row.incarnation]
             writes.append(registry.put(replace(state, reused=(*others, reused)[-NUMBERS_KEPT:])))
         # Suppose that the forgotten messages go up to number 9, and that the sender has just queued its new message 3.

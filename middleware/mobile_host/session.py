@@ -151,7 +151,7 @@ class Session:
         """Whether `flush` must check if the cursor or `seen` has to be saved."""
         self._pack_limits = (0, 0)
         self._unframed = 0
-        """The first number that this tick has queued in an open session and not put into a frame; 0 if there is none."""
+        """The first number that this tick has queued in an open session and not put into a frame, or 0."""
         self._last_framed = 0
         """The first number in the last frame, if that frame has never been sent before and nothing has followed it."""
         self.may_extend_frame = False
@@ -548,8 +548,8 @@ class Session:
     def _cut(self, first: int) -> list[tuple[int, int]]:
         """Form and save the packs of the messages from number `first` on, and return them."""
         cut = self.outbox.cut(first, *self._pack_limits) if first < self.outbox.highest else []
-        # Suppose that the pack 1 to 5 is sent at a station that fails, and that the process crashes. If the next run sent
-        # 1 to 8 elsewhere, no station could deliver 6 to 8 without repeating 1 to 5.
+        # Suppose that the pack 1 to 5 is sent at a station that fails, and that the process crashes. If the next run
+        # sent 1 to 8 elsewhere, no station could deliver 6 to 8 without repeating 1 to 5.
         self._effects.save(*starmap(Packed, cut))
         return cut
 

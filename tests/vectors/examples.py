@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from roamcast.middleware.model import host_frames as hf
-from roamcast.middleware.model import payloads
+from roamcast.middleware.model import packs, payloads
 from roamcast.middleware.model import station_frames as sf
 from roamcast.middleware.model.backlog import NOBODY, Duplicate
 from roamcast.middleware.model.config_records import BUCKETS, Entry, LanAck, LanPacket, LanProgress, LanStep, Version
@@ -124,6 +124,10 @@ PROGRESS = pack_progress([HostProgress(*HOST_ID, GIVEN, 9, -17, ended=(ENDED,)),
 DELETED = Entry("topics/\u96ea", NEW, None, OLD, bytes(64), HOLDERS)
 
 
+PACK = packs.pack([b"one", b"", b"three"])
+PACK_WITH_HEADERS = packs.pack([WITH_HEADERS, WITH_HEADERS])
+
+
 def _row(n: int, kind: Kind, item: bytes, **changed: Any) -> Row:
     values: dict[str, Any] = {
         "slot": 3,
@@ -153,6 +157,8 @@ UP_EXAMPLES: dict[str, hf.UpFrame] = {
     "live-data-properties": hf.LiveData(9, 44, None, False, 500_000, WITH_HEADERS, 7),
     "data-lifetime": hf.Data(9, 43, 300, "anna", b"open", 60_000_000, WALL),
     "topic-data-lifetime": hf.TopicData(9, 44, 300, Kind.RETAINED, "weather", WITH_HEADERS, 0, 1, WALL),
+    "data-pack": hf.Data(9, 45, 300, "anna", PACK, count=3),
+    "topic-data-pack": hf.TopicData(9, 45, 300, Kind.TOPIC, "weather", PACK_WITH_HEADERS, WALL, 1, WALL, 2),
     "live-data-arrival": hf.LiveData(9, 44, None, False, 500_000, b"21.5", 7, WALL),
     "data-mail": hf.Data(9, 42, -1, "zo\u00eb-\u96ea", b""),
     "topic-data": hf.TopicData(9, 43, 123_456, Kind.RETAINED, "weather/\u96ea", b"21.5"),
@@ -238,6 +244,17 @@ DOWN_EXAMPLES: dict[str, hf.DownFrame] = {
     "welcome-lifetimes": hf.Welcome((1, 2), 9, 40, False, 17, 262_144, 512, lifetimes=True, live_delta=500_000),
     "welcome-alone": hf.Welcome((1, 7), 9, 40, False, 17, 262_144, 512, lifetimes=True, is_alone=True),
     "welcome-sent": hf.Welcome((1, 7), 9, 40, False, -4, 262_144, 512, lifetimes=True, sent=0),
+    "welcome-packs": hf.Welcome((1, 8), 9, 40, False, 17, 262_144, 512, lifetimes=True, pack_limits=(128, 16_384)),
+    "msg-packs": hf.Msg(
+        4,
+        8,
+        (
+            (5, replace(BROADCAST, body=PACK, time=WALL, count=3)),
+            (6, replace(VALUE, kind=Kind.TOPIC, body=PACK_WITH_HEADERS, time=WALL, expires=WALL + 1, count=2)),
+            (7, replace(BROADCAST, body=b"", time=WALL, expires=WALL + 1, is_placeholder=True, count=30)),
+            (8, replace(BROADCAST, kind=Kind.REFUSED, body=b"no right to broadcast", count=30)),
+        ),
+    ),
     "welcome-token": hf.Welcome((1, 3), 9, 40, False, 17, 262_144, 512, grant=hf.Grant(GIVEN, PAST, WALL)),
     "msg-token": hf.Msg(
         70_000, 70_009, ((70_004, BROADCAST),), ((70_004, 1, 13), (70_004, 5, 900), (70_009, 5, 905)), WALL
@@ -332,6 +349,13 @@ PEER_EXAMPLES: dict[str, sf.StationFrame] = {
             _row(70_001, Kind.BROADCAST, b"x", expires=WALL),
             _row(70_002, Kind.TOPIC, b"x", addressee=7, timestamp=WALL - 4, expires=WALL),
             replace(_row(70_003, Kind.MAIL, b"x", addressee=7, expires=WALL), item=None, lean=True),
+        ),
+    ),
+    "rows-packs": sf.DataBatch(
+        3,
+        (
+            _row(70_001, Kind.BROADCAST, b"x", count=2),
+            replace(_row(70_002, Kind.MAIL, b"x", addressee=7, count=30), item=None, lean=True),
         ),
     ),
     "rows-progress": sf.DataBatch(

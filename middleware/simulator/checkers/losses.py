@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from roamcast.middleware.model.rows import STATION_KINDS, SUBSCRIPTION_KINDS, MessageId, Row
+from roamcast.middleware.model.packs import unpack
+from roamcast.middleware.model.rows import STATION_KINDS, SUBSCRIPTION_KINDS, Kind, MessageId, Row
 from roamcast.middleware.model.settings import AUTO_COPIES
 from roamcast.middleware.simulator.engine.disk import stored_rows
 from roamcast.middleware.simulator.engine.items import decode_item
@@ -63,14 +64,14 @@ class Losses:
             if cut is None:
                 continue
             for (origin, n), row in stored_rows(self._group.stations[slot].disk.state).items():
-                if origin == slot and n > cut and self._label(row) == label:
+                if origin == slot and n > cut and label in self._labels(row):
                     return True
         return False
 
     def give_up(self, message: MessageId) -> None:
         """Record that the body of a direct message is lost."""
         rows = (stored_rows(node.disk.state).get(message) for node in self._group.stations.values())
-        self.bodies |= {self._label(row) for row in rows if row is not None and not row.lean}
+        self.bodies |= {label for row in rows if row is not None and not row.lean for label in self._labels(row)}
 
     def holders(self, label: str) -> list[int]:
         """Return the slots of the serving stations that have the message."""
@@ -79,7 +80,7 @@ class Losses:
             for slot in self._group.slots
             if self._group.stations[slot].serves()
             for row in stored_rows(self._group.stations[slot].disk.state).values()
-            if self._label(row) == label
+            if label in self._labels(row)
         ]
 
     def may_have_gap(self, host: str) -> bool:
@@ -89,13 +90,15 @@ class Losses:
         held = [host for state in lost for host, _, _ in (*state.records, *state.held)]
         return not numbers.isdisjoint(held)
 
-    def _label(self, row: Row) -> str:
+    def _labels(self, row: Row) -> list[str]:
         if row.item is None or row.kind in STATION_KINDS:
-            return ""
+            return []
         item = decode_item(row.item)
         if item.body and row.kind not in SUBSCRIPTION_KINDS:
-            return item.body.partition(b" ")[0].decode()
-        return self._group.named[item.sender].label_of(item)
+            is_pack = item.count > 1 and row.kind is not Kind.REFUSED
+            bodies = unpack(item.body, item.count) if is_pack else [item.body]
+            return [body.partition(b" ")[0].decode() for body in bodies]
+        return self._group.named[item.sender].labels_in(item)
 
 
 def check_body_lost(group: Group, losses: Losses | None, message: MessageId) -> None:

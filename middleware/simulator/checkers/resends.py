@@ -19,9 +19,9 @@ class Resends:
         """Note an entry that has become durable at some station."""
         if row.kind not in STATION_KINDS and row.item is not None:
             item = decode_item(row.item)
-            label = self._group.named[item.sender].label_of(item)
-            self._entries.setdefault(label, {})[row.id] = row.kind
-            self._labels[row.id] = label
+            for label in self._group.named[item.sender].labels_in(item):
+                self._entries.setdefault(label, {})[row.id] = row.kind
+                self._labels[row.id] = label
 
     def was_resent(self, label: str) -> bool:
         """Return whether several stations have accepted or refused the message."""
@@ -36,7 +36,7 @@ class Resends:
         return label in self._entries and set(self._entries[label].values()) <= REFUSAL_KINDS
 
     def label_of(self, message: MessageId) -> str | None:
-        """Return the label of the host's message in the log entry with this id, or None."""
+        """Return the label of the host's last message in the log entry with this id, or None."""
         return self._labels.get(message)
 
     def survives(self, label: str) -> bool:

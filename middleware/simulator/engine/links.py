@@ -376,4 +376,5 @@ def copy_row(row: Row, load: Callable[[int, int], bytes]) -> Row:
         steps=row.steps,
         timestamp=row.timestamp,
         expires=row.expires,
+        count=row.count,
     )

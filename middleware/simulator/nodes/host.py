@@ -32,7 +32,7 @@ from roamcast.middleware.model.host_frames import DownFrame, UpFrame
 from roamcast.middleware.model.payloads import has_properties
 from roamcast.middleware.model.reports import REPORTER
 from roamcast.middleware.model.reports import Report as ArrivalReport
-from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId
+from roamcast.middleware.model.rows import PRESENCE_KINDS, SUBSCRIPTION_KINDS, Item, Kind, MessageId, numbers_of
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.items import with_request
 from roamcast.middleware.simulator.engine.links import Connection, RadioNet, StationSide
@@ -246,40 +246,54 @@ class HostNode:
     # ---- application ----
 
     def submit(
-        self, label: str, body: bytes, to: str | None, known: bool | None, ttl: int = 0, asks: bool = False
+        self,
+        label: str,
+        body: bytes,
+        to: str | None,
+        known: bool | None,
+        ttl: int = 0,
+        asks: bool = False,
+        more: int = 0,
     ) -> None:
         """Send a broadcast or a direct message. It counts as sent once it is durable at the host.
 
-        `known` is the expected outcome; see `Sent.known` in `checkers/history.py`. A `ttl` of 0 is none.
+        `known` is the expected outcome; see `Sent.known` in `checkers/history.py`. A `ttl` of 0 is none. The same call
+        sends `more` further messages, whose labels have a dot and a number added.
         """
-        self._enter(label, (with_request(body) if asks else body, to, Kind.BROADCAST), ttl, to, known)
+        self._enter(label, (with_request(body) if asks else body, to, Kind.BROADCAST), ttl, more, to, known)
 
-    def publish(self, label: str, what: str, topic: str, body: bytes, known: bool | None, ttl: int = 0) -> None:
+    def publish(
+        self, label: str, what: str, topic: str, body: bytes, known: bool | None, ttl: int = 0, more: int = 0
+    ) -> None:
         """Perform the operation `what` on a topic: "send", "retain", "sub" or "unsub".
 
         The checker treats "sub" and "unsub" as direct messages from the host to itself.
         """
         to = self.name if what in ("sub", "unsub") else None
         kind = {"send": Kind.TOPIC, "retain": Kind.RETAINED, "sub": Kind.SUB, "unsub": Kind.UNSUB}[what]
-        self._enter(label, (body, topic, kind), ttl, to, known, topic, what)
+        self._enter(label, (body, topic, kind), ttl, more, to, known, topic, what)
 
-    def _enter(self, label: str, message: tuple[bytes, str | None, Kind], ttl: int, *details: Any) -> None:
+    def _enter(self, label: str, message: tuple[bytes, str | None, Kind], ttl: int, more: int, *details: Any) -> None:
         if self.core is None or self.frozen_until > self._world.now:
             return
         accepted: list[Callable[[], None]] = []
+        payload, to, kind = message
+        labels = [label, *(f"{label}.{index}" for index in range(1, more + 1))]
+        bodies = [payload.replace(label.encode(), each.encode(), 1) for each in labels]
 
         def call(core: AgentCore) -> None:
             try:
-                number = core.submit(*message, Lifetime(ttl, self._instant())) if ttl else core.submit(*message)
+                numbers = core.submit_many(bodies, to, kind, Lifetime(ttl, self._instant()) if ttl else None)
             except LocalProtocolError as error:
                 self._trace.note("rejected", self.name, label, type(error).__name__)
                 return
-            self._labels[number] = label
-            accepted.append(lambda: self._trace.report("sent", self.name, label, *details))
-            if has_properties(message[0]):
-                accepted.append(partial(self._trace.report, "asks", self.name, label))
-            if ttl:
-                accepted.append(partial(self._trace.report, "expires", self.name, label, self._world.now + ttl))
+            for number, each in zip(numbers, labels, strict=True):
+                self._labels[number] = each
+                accepted.append(partial(self._trace.report, "sent", self.name, each, *details))
+                if has_properties(payload):
+                    accepted.append(partial(self._trace.report, "asks", self.name, each))
+                if ttl:
+                    accepted.append(partial(self._trace.report, "expires", self.name, each, self._world.now + ttl))
 
         self.act(call, accepted, pump=False)
         self.act(None)
@@ -371,9 +385,13 @@ class HostNode:
                 self._trace.note("state lost", self.name)
         return None
 
-    def label_of(self, event: Delivered | Item) -> str:
+    def label_of(self, event: Delivered) -> str:
         """Return the label of a message from this host that has no body."""
         return self._label(event.incarnation32, event.number)
+
+    def labels_in(self, item: Item) -> list[str]:
+        """Return the labels of this host's messages in an entry."""
+        return [self._label(item.incarnation32, number) for number in numbers_of(item.number, item.count)]
 
     def _label(self, incarnation32: int, number: int) -> str:
         if incarnation32 == self.disk.state.incarnation & 0xFFFFFFFF:

@@ -91,8 +91,9 @@ class PortedCore:
             frame = replace(frame, stations=tuple(map(_encodable, frame.stations)))
         self.tell("receive", encode_down(frame).hex())
 
-    def submit(self, body: bytes, to: str | None, kind: Kind, lifetime: Lifetime | None = None) -> int:
-        return self._ask("submit", [_message(body, to, kind)], lifetime.ttl if lifetime else 0, None)["queued"][0][1]
+    def submit_many(self, bodies: list[bytes], to: str | None, kind: Kind, lifetime: Lifetime | None) -> list[int]:
+        messages = [_message(body, to, kind) for body in bodies]
+        return [one[1] for one in self._ask("submit", messages, lifetime.ttl if lifetime else 0, None)["queued"]]
 
     def send_live(self, body: bytes, deadline: int, to: str | None, kind: Kind) -> effects.Receipt:
         return _receipt(self._ask("sendLive", _message(body, to, kind), deadline))

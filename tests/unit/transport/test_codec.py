@@ -146,7 +146,7 @@ def test_a_handshake_of_another_major_version_has_its_own_error() -> None:
         (dumps([1, [0, 9], 1, 2, 3, 4, 5, 6, 7, 8, 9]), decode_up),
         (dumps([8, [2, 0]]), decode_down),
     ):
-        with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.7") as caught:
+        with pytest.raises(OtherVersion, match=r"version \d\.\d; this side speaks 1\.8") as caught:
             decode(data)
         assert caught.value.code == "version"
     for major in (2, 4):
@@ -218,7 +218,7 @@ def test_an_oversize_outgoing_frame_is_an_invariant_error() -> None:
 def test_msg_splices_items_as_they_are() -> None:
     coded = encode_item(BROADCAST)
     assert coded == dumps([3, 70_000, "anna", 0xDEADBEEF, 41, 0, b"good morning"])
-    newer = dumps([*loads(coded), None, 0, 0, False, "a field of a newer version"])
+    newer = dumps([*loads(coded), None, 0, 0, False, 1, "a field of a newer version"])
     data = encode_msg(-3, 1 << 40, [(-2, coded), (-1, newer), (254, coded), (511, coded), (1 << 40, coded)])
     assert data.count(coded) == 4 and newer in data
     frame = decode_down(data)

@@ -98,8 +98,8 @@ def complete_vector(rule: str) -> list[Any]:
     fields = ("lifetimes", "lifetime", "arrival", "properties", "proof", "lossy", "stored", "entries-acked", "tag")
     newest = (f"-{field}" for field in fields if f"? {field}" in RULES[rule])
     named = {"reset": "reset-number", "lan-packet": "lan-packet-step", "claims": "claims-aside", "rows": "rows-runs"}
-    named |= {"welcome": "welcome-sent", "ping": "ping-login", "pong": "pong-topics", "snapshot": "snapshot"}
-    named["hello"] = "hello-login"
+    named |= {"welcome": "welcome-packs", "ping": "ping-login", "pong": "pong-topics", "snapshot": "snapshot"}
+    named |= {"hello": "hello-login", "data": "data-pack", "topic-data": "topic-data-pack"}
     name = named.get(rule) or rule + next(newest, "-token" if "?" in RULES[rule] else "")
     plain: list[Any] = loads(bytes.fromhex((golden.FOLDER / f"{name}.hex").read_text()))
     return plain
@@ -117,10 +117,12 @@ def test_every_bound_of_the_contract_is_the_bound_of_the_decoder(union: str, rul
     plain = complete_vector(rule)
     assert plain[0] == int(kind)
     assert len(plain) == 1 + len(parts)
+    if rule in ("data", "topic-data"):
+        plain[-1] = 1  # the body and the kind of a pack depend on its count: see test_packs.py
     for at, part in enumerate(parts, start=1):
         inside, outside = boundary_values(resolve(part))
         for value in inside:
-            if rule != "msg":  # its fields depend on each other: see below
+            if rule != "msg" and (part, value) != ("? count: pack-count", 128):  # these depend on other fields
                 link.decode(dumps([*plain[:at], value, *plain[at + 1 :]]))
         for value in outside:
             with pytest.raises(DecodeError):
@@ -251,7 +253,7 @@ def test_sizes_of_limits_py_are_those_of_the_contract() -> None:
 def test_kinds_of_rows_are_those_of_the_contract() -> None:
     for rule in ("row", "short-row"):
         *_, kind = [part for part in elements(RULES[rule]) if part.startswith("kind")]
-        assert kind == f"kind: 0..{len(Kind) - 1}"
+        assert resolve(kind) == f"0..{len(Kind) - 1} / 256..{127 << 8 | len(Kind) - 1}"
     assert [int(kind) for kind in ROW_KINDS] == list(range(len(Kind))), "the index is the number"
 
 
@@ -273,7 +275,7 @@ def test_kinds_of_items_are_those_of_the_contract() -> None:
         (plain + "]", [3, 1, "a", 0, 1, None, b""]),
         ("[" + on_topic, [3, 1, "a", 0, 1, None, b"", "t", 9]),
     ):
-        assert len(elements(rule)) == len(examples) + 5, "properties, time, expires, is-placeholder and growth follow"
+        assert len(elements(rule)) == len(examples) + 6, "properties, times, is-placeholder, count and growth follow"
         for kind in range(-1, len(Kind) + 1):
             data = dumps([kind if value is None else value for value in examples])
             if kind in kinds_in(rule):

@@ -15,6 +15,7 @@ from typing import Any
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.settings import AgentSettings
 from roamcast.middleware.mobile_host.state import AgentImage
+from roamcast.middleware.model.host_frames import PACKS_VERSION
 from roamcast.middleware.model.settings import MS, SECOND, Settings
 from roamcast.middleware.model.writes import DurableState
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
@@ -61,7 +62,7 @@ class NetworkSimulation(Run[NetworkOptions]):
         self.stations: dict[int, StationNode] = {}
         self._seed = seed
         self._reconnects = 0
-        settings = Settings()
+        settings = Settings(lowest_version=PACKS_VERSION)
         wired = WiredNet(self.world, self.radio.model, stream(seed, "wired"), self.stations)
         for slot in SLOTS:
             rng = stream(seed, f"station {slot}")
@@ -286,9 +287,10 @@ class NetworkSimulation(Run[NetworkOptions]):
         )
 
     def _send(self, sender: RacingHost, receiver: RacingHost, count: int, size: int) -> None:
-        for _ in range(count):
+        """Send half of the messages one by one, and the rest in one call."""
+        for more in [0] * (count // 2) + [count - count // 2 - 1]:
             label = f"m{len(self.checker.messages)}"
-            sender.submit(label, label.encode().ljust(size), receiver.name, True)
+            sender.submit(label, label.encode().ljust(size), receiver.name, True, more=more)
 
     def _status(self) -> dict[str, Any]:
         assert self.phone.core is not None

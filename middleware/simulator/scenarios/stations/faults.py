@@ -130,7 +130,12 @@ class Adversary:
             padding = rng.randint(0, self._options.padding)
             body, ttl = label.encode() + b" " + bytes(padding), self._ttl(rng)
             asks = bool(to and self._options.confirm) and rng.random() < self._options.confirm
-            host.submit(label, body, to, self._deployment.is_known(to), ttl, asks)
+            host.submit(label, body, to, self._deployment.is_known(to), ttl, asks, self._more(rng))
+
+    def _more(self, rng: Random) -> int:
+        """Draw the number of further messages in a call."""
+        packs = self._options.packs
+        return rng.randint(1, rng.choice((2, 4, 12))) if packs and rng.random() < packs else 0
 
     def _ttl(self, rng: Random) -> int:
         """Draw a message's lifetime; 0 for none."""
@@ -148,7 +153,7 @@ class Adversary:
         retain = rng.random() < self._options.retain
         cleared = retain and rng.random() < self._options.clear
         body = b"" if cleared else label.encode() + b" " + bytes(rng.randint(0, self._options.padding))
-        host.publish(label, "retain" if retain else "send", topic, body, known, self._ttl(rng))
+        host.publish(label, "retain" if retain else "send", topic, body, known, self._ttl(rng), self._more(rng))
 
     def _send_live(self, rng: Random) -> None:
         """Send one or three live messages (to all, to one host, or on a topic), some followed by a durable one."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from roamcast.middleware.mobile_host.settings import AgentSettings
+from roamcast.middleware.model.host_frames import PACKS_VERSION
 from roamcast.middleware.model.settings import AUTO_COPIES, DAY, MS, SECOND, Settings
 from roamcast.middleware.simulator.engine.links import LinkModel
 from roamcast.middleware.simulator.engine.result import RunOptions
@@ -57,6 +58,8 @@ class Options(RunOptions):
     """Probability that a message is a direct message."""
     unknown: float
     """Probability that a direct message goes to a name that does not exist."""
+    packs: float
+    """Probability that a call sends several messages. With 0, the group admits agents that cannot read packs."""
     burst: float
     """Probability that a host sends 2 to 10 messages at once."""
     padding: int
@@ -229,6 +232,7 @@ class Options(RunOptions):
         """Return the stations' settings, scaled down to the delays of the links."""
         expires = self.expiry or 30 * DAY
         return Settings(
+            lowest_version=PACKS_VERSION if self.packs else Settings().lowest_version,
             window_entries=self.window_entries,
             window_bytes=self.window_bytes,
             frame_bytes=self.frame_bytes,
@@ -313,6 +317,7 @@ def draw(scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -
         | _draw_live(scenario, source)
         | _draw_clusters(scenario, source)
         | revocations
+        | {"packs": source.choice("packs", 0.0, 0.05, 0.15, 0.3)}
     )
     is_failover = is_failover or (is_upgrade and source.choice("upgrade outage", False, False, True))
     drawn |= _draw_failover(drawn, source) if is_failover else _NO_OUTAGE

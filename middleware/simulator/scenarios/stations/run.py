@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from roamcast.middleware.model.delivery_log import DUPLICATE, RESUMED
+from roamcast.middleware.model.delivery_log import DUPLICATE, PACKED, RESUMED
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.checkers.arrival import ArrivalChecker
 from roamcast.middleware.simulator.checkers.delivery import DeliveryChecker
@@ -352,6 +352,7 @@ class Simulation(Run[Options]):
             "failovers": sum(event.event == RESUMED and event.values[3] for event in events),
             "one-copy": sum(event[1] == "notice" and event[4] == "one-copy" for event in self.trace.events),
             "duplicates": sum(event.event == DUPLICATE for event in events),
+            "packs": len({event.values for event in events if event.event == PACKED}),
         }
 
     def _cluster_counts(self) -> dict[str, int]:
