@@ -177,7 +177,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
 
 
 def _message(text: str) -> tuple[int, int] | tuple[str, int, int]:
-    if match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,14})", tidy(text)):
+    if match := re.fullmatch(r"([0-9]{1,4}):([0-9]{1,15})", tidy(text)):
         return int(match[1]), int(match[2])
     if key := read_key(text.strip()):
         return key

@@ -82,12 +82,13 @@ HAVING sum(g.acks) > 1 OR (bool_or(g.is_required) AND (sum(g.acks) = 0 OR sum(g.
 -- Example: bob acknowledges m at station 1 and moves to station 2, whose base does not cover m. He acknowledges m
 -- again.
 SELECT client, id AS message, acks, station, place, wall, first_place AS other_place, first_station,
+    message_count AS count,
     if(id <> first_id AND {{ 'true' if lost else 'false' }}, 'undecided', 'violation') AS severity
 FROM (
-    SELECT d.*, b.acks, row_number() OVER same AS turn, first_value(d.place) OVER same AS first_place,
+    SELECT d.*, b.acks, b.message_count, row_number() OVER same AS turn, first_value(d.place) OVER same AS first_place,
         first_value(d.station) OVER same AS first_station, first_value(d.id) OVER same AS first_id
     FROM {{ ref('deliveries') }} d
-    JOIN {{ ref('mismatched_messages') }} b ON b.client = d.client AND b.message = d.message
+    JOIN {{ with_counts(ref('mismatched_messages')) }} b ON b.client = d.client AND b.message = d.message
     WHERE d.acked AND b.acks > 1
     WINDOW same AS (PARTITION BY d.client, d.message ORDER BY d.place, d.wall, d.station))
 WHERE turn = 2
@@ -98,8 +99,8 @@ WHERE turn = 2
 -- application got the message twice.
 -- Example: bob receives m at station 1, and fails over before he acknowledges it. His token covers m, but the base at
 -- station 2 does not.
-SELECT c.client, c.id AS message, c.station, c.place, c.wall
-FROM {{ ref('claims') }} c
+SELECT c.client, c.id AS message, c.station, c.place, c.wall, c.message_count AS count
+FROM {{ with_counts(ref('claims')) }} c
 JOIN {{ ref('token_bases') }} t ON t.client = c.client AND t.epoch = c.epoch AND t.station = c.station
     AND t.slot = {{ slot_of('c.id') }} AND t.continues
 ANTI JOIN {{ ref('mismatched_messages') }} m
@@ -248,7 +249,7 @@ covered AS (
         SELECT g.client, g.slot, g.base, coalesce(max({{ n_of('j.id') }}), 0) AS kept
         FROM {{ ref('bases') }} g
         LEFT JOIN {{ ref('journal_rows') }} j
-            ON j.client = g.client AND {{ slot_of('j.id') }} = g.slot AND j.epoch < g.epoch
+            ON j.client = g.client AND {{ slot_of('j.id') }} = g.slot AND j.epoch < g.epoch AND j.acked
         WHERE g.gap AND NOT g.seen GROUP BY g.client, g.slot, g.base, g.epoch) b
         ON b.client = u.client AND b.slot = x.slot
     {% endif %}
@@ -325,18 +326,18 @@ covering AS (
     LEFT JOIN {{ ref('bases') }} b ON b.client = u.client AND b.slot = x.slot AND b.seen AND b.final_base >= x.n
     GROUP BY u.client, u.message, u.outcome, u.by_journal, u.has_delivery, u.wall)
 SELECT c.client, c.message, c.outcome, c.by_journal, c.has_delivery, s.station, s.epoch AS place, s.previous_epoch,
-    coalesce(s.wall, c.wall) AS wall,
+    coalesce(s.wall, c.wall) AS wall, c.message_count AS count,
     if(s.epoch IS NULL,
         concat('it has acknowledged later messages of station ', {{ slot_of('c.message') }}),
         concat('session ', s.epoch, ' at station ', s.station, ' marks it as delivered')) AS reason
-FROM covering c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.session
+FROM {{ with_counts('covering') }} c LEFT JOIN {{ ref('logged_sessions') }} s ON s.session = c.session
 
 -- check missing if any('skipped_undelivered')
 -- says host {host} never acknowledged {message}, and {reason}
 -- Finds a lost message: a host went past a message that it had to receive, never acknowledged it, and was not notified
 -- of a gap. `station` is that of the session which covers it, or else the one that counts it as acknowledged.
 -- Example: ada broadcasts m while bob is away. He returns at station 2, whose base for his session already covers m.
-SELECT k.client, k.message, k.place, k.wall, k.reason,
+SELECT k.client, k.message, k.place, k.wall, k.reason, k.count,
     {{ 'coalesce(k.station, c.station)' if any('journals') else 'k.station' }} AS station
 FROM {{ ref('skipped_undelivered') }} k
 {% if any('journals') %}
@@ -352,7 +353,7 @@ WHERE k.outcome = 'missing' AND NOT (k.by_journal AND k.has_delivery)
 -- show the delivery is incomplete.
 -- Example: bob's session 2 at station 2 has a base that covers m, and the segment with his session 1 at station 1 is
 -- missing.
-SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place, k.wall, k.reason,
+SELECT DISTINCT 'undecided' AS severity, k.client, k.message, k.station, k.place, k.wall, k.reason, k.count,
     if(k.previous_epoch > 0 AND k.previous_epoch < {{ EPOCH_LIMIT // 2 }} AND p.client IS NULL,
         concat('the log of its earlier session ', k.previous_epoch, ' is missing'),
         'the log of the session that had to deliver it is incomplete') AS lack
@@ -365,7 +366,8 @@ WHERE k.outcome = 'unverified' AND NOT k.by_journal
 -- Finds a message that the stations skipped according to their logs, but that the host's journal has. Journals are not
 -- signed, so this is undecided.
 -- Example: bob acknowledges nothing at station 1, and his next base at station 2 covers m. His journal has m.
-SELECT 'undecided' AS severity, client, message, station, place, wall, reason FROM {{ ref('skipped_undelivered') }}
+SELECT 'undecided' AS severity, client, message, station, place, wall, reason, count
+FROM {{ ref('skipped_undelivered') }}
 WHERE outcome = 'missing' AND by_journal AND has_delivery
 
 -- view settled_repeats if any('carried_last_acks')
@@ -520,7 +522,7 @@ LEFT JOIN (
     FROM (
         SELECT host, began, ended_at, 0 AS count FROM {{ ref('absences') }}
         UNION ALL
-        SELECT host, began, NULL, 1 FROM {{ ref('discards') }} WHERE is_new)
+        SELECT host, began, NULL, message_count FROM {{ ref('discards') }} WHERE is_new)
     GROUP BY host, began) u ON u.host = a.host AND u.began = a.began
 
 -- check discontinuity if any('gap_notices')

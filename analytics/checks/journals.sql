@@ -5,7 +5,7 @@
 -- Finds a message that the stations count as acknowledged, but that the host's journal lacks without a valid reason. It
 -- is undecided if the journal ends before that delivery, or if the body is lost and the host has yet to be notified.
 -- Example: bob acknowledges ada's m1, m2 and m3 at station 1, and his journal has only m1 and m3.
-SELECT client, station, id AS message, place, wall,
+SELECT client, station, id AS message, place, wall, message_count AS count,
     if(is_after_journal OR may_lack_body, 'undecided', 'violation') AS severity,
     if(is_after_journal, ', which ends before', '') AS remark
 FROM {{ ref('journal_claims') }}
@@ -17,7 +17,8 @@ WHERE acked AND message IS NOT NULL AND log IS NULL AND NOT (is_before_journal O
 -- drops some repeats, so it cannot acquit a station. After a loss, however, only the agent may recognise a resent copy.
 -- Example: bob acknowledges ada's presence at station 1, and again at station 2. His agent passes it on only once.
 SELECT c.client, max_by(c.id, c.place) AS message, count(*) AS acks, min(c.place) AS other_place, max(c.place) AS place,
-    min_by(c.station, c.place) AS first_station, max_by(c.station, c.place) AS station, max_by(c.wall, c.place) AS wall
+    min_by(c.station, c.place) AS first_station, max_by(c.station, c.place) AS station, max_by(c.wall, c.place) AS wall,
+    min(c.message_count) AS count
 FROM {{ ref('journal_claims') }} c
 ANTI JOIN {{ ref('mismatched_messages') }} m ON m.client = c.client AND m.message = c.message AND m.acks > 1
 WHERE c.acked AND c.message IS NOT NULL
@@ -29,7 +30,7 @@ HAVING count(*) > 1
 -- Finds, as information, the deliveries for which the stations' logs stand in because a killed agent lost part of its
 -- journal.
 -- Example: bob's agent is killed before it has written m2 to the journal, which continues with m3 after the restart.
-SELECT 'info' AS severity, client, count(*) AS count, max(wall) AS wall
+SELECT 'info' AS severity, client, {{ total() }} AS count, max(wall) AS wall
 FROM {{ ref('journal_claims') }} WHERE is_in_hole
 GROUP BY client
 
@@ -37,7 +38,7 @@ GROUP BY client
 -- says the journal of {host} has {count} messages that no station counts as acknowledged
 -- Finds, as information, messages in a journal for which the stations' logs imply no delivery.
 -- Example: bob's application acknowledges m, and his connection breaks before station 1 learns of that.
-SELECT 'info' AS severity, g.client, count(*) AS count, min_by(g.id, g.log) AS message, max_by(g.wall, g.log) AS wall
+SELECT 'info' AS severity, g.client, {{ total() }} AS count, min_by(g.id, g.log) AS message, max_by(g.wall, g.log) AS wall
 FROM {{ ref('journal_rows') }} g
 ANTI JOIN {{ ref('journal_claims') }} c ON c.client = g.client AND c.message = g.message
 GROUP BY g.client
@@ -45,14 +46,14 @@ GROUP BY g.client
 -- check claim_order_differs if any('journals')
 -- says {host} received {message} before {other} by its journal, and after it by its stations
 -- Finds two messages that a journal has in one order and the stations' logs in the other. A message that a later
--- session repeats counts at its first delivery only.
+-- session repeats counts at its first delivery only. Nothing may come between the messages of a pack in one session.
 -- Example: station 1 orders m1 before m2 and bob acknowledges both, but his journal has m2 before m1.
 WITH confirmed
     AS (SELECT * FROM {{ ref('journal_claims') }} WHERE acked AND NOT is_before_journal AND journal_epoch >= epoch)
 SELECT c.client, c.id AS message, g.id AS other, c.place, c.wall
-FROM {{ scan('confirmed', 'client', 'place', ties='log', max={'latest': 'log'}) }} c
-JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.log = c.latest
-WHERE c.log < c.latest
+FROM {{ scan('confirmed', 'client', 'place', ties='log', max={'latest': 'last_log'}, exclusive=true) }} c
+JOIN {{ ref('journal_rows') }} g ON g.client = c.client AND g.last_log = c.latest
+WHERE c.log < c.latest AND c.message <> g.message
 
 -- check journal_facts_differ if any('journals')
 -- says {host} received {message} as number {journaled} of its sender, the stations say {logged}
@@ -60,7 +61,7 @@ WHERE c.log < c.latest
 -- Example: station 1 logs its entry 5 as ada's number 3, and bob's journal has that entry as number 4.
 SELECT g.client, g.id AS message, x.wall, g.number AS journaled, x.number AS logged
 FROM {{ ref('journal_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = g.id
-WHERE g.message IS NOT NULL AND g.number <> x.number AND x.client IS NOT NULL
+WHERE g.message IS NOT NULL AND g.number NOT BETWEEN {{ first_number('x') }} AND x.number AND x.client IS NOT NULL
 
 -- check taken_differs if any('journals')
 -- says {host} had received {other_place:place} when it sent {message}; station {station} says {place:place}
@@ -81,15 +82,15 @@ WHERE x.place < s.place
 -- station's clock may be behind.
 -- Example: ada's message m expires at 12:00. At 11:00, bob's agent skips m and station 1 logs the acknowledgement.
 WITH latest AS (
-    SELECT k.client, k.id, k.place, k.wall,
+    SELECT k.client, k.id, k.place, k.wall, k.skipped,
         max(if(c.wall > 0, greatest(c.wall, k.wall) + if(a.client IS NULL, {{ margin }}, {{ SECOND }}), NULL))
             AS skipped_by
     FROM {{ ref('expired_skips') }} k
     LEFT JOIN {{ ref('claims') }} c ON c.client = k.client AND c.message = k.message AND c.acked
     LEFT JOIN {{ ref('acks') }} a ON a.client = c.client AND a.epoch = c.epoch AND a.station = c.station
         AND a.wall = c.wall
-    GROUP BY k.client, k.id, k.place, k.wall)
-SELECT k.client, k.id AS message, k.place, k.wall,
+    GROUP BY k.client, k.id, k.place, k.wall, k.skipped)
+SELECT k.client, k.id AS message, k.place, k.wall, k.skipped AS count,
     if(x.id IS NULL, 'it has no lifetime', 'its lifetime had not ended') AS reason
 FROM latest k LEFT JOIN {{ ref('deadlines') }} x ON x.id = k.id
 WHERE x.id IS NULL OR k.skipped_by < x.expires

@@ -310,7 +310,7 @@ SELECT 'info' AS severity, * FROM {{ ref('inversions') }} WHERE rule = 'causal_s
 -- says logs contradict each other: {message} was sent after one of its own effects had been received; {count} messages are in such cycles
 -- Finds logs that contradict each other, because by them a message was sent after one of its own effects.
 -- Example: by the logs, ada sent m1 after she had received m2, and bob sent m2 after he had received m1.
-SELECT min(x.id) AS message, min_by(x.client, x.id) AS client, min_by(x.wall, x.id) AS wall, count(*) AS count
+SELECT min(x.id) AS message, min_by(x.client, x.id) AS client, min_by(x.wall, x.id) AS wall, {{ total() }} AS count
 FROM {{ ref('effects') }} f JOIN {{ ref('entries') }} x ON x.id = f.message
 WHERE f.suspect = f.message
 HAVING count(*) > 0
@@ -322,6 +322,6 @@ HAVING count(*) > 0
 -- Example: station 2 orders 20,000 messages too late, and only the 10,000 cheapest are examined.
 SELECT 'undecided' AS severity, if(receiver < 0, NULL, receiver) AS client,
     if(receiver < 0, -1 - receiver, 0) AS station,
-    min(id) AS message, count(*) AS count
-FROM {{ ref('possibly_late') }} ANTI JOIN {{ ref('suspects') }} USING (message)
+    min(id) AS message, {{ total() }} AS count
+FROM {{ with_counts(ref('possibly_late')) }} l ANTI JOIN {{ ref('suspects') }} USING (message)
 GROUP BY receiver

@@ -8,7 +8,7 @@ FROM {{ ref('differing_stretches') }} WHERE reason = 'mismatch'
 -- check not_sent if any('differing_stretches', 'sent < owed')
 -- says station {station} left out {what} in session {epoch} of host {host}{remark}
 -- Finds a lost message: a station left it out of its frames, and the host acknowledged past it. There is a row for
--- each message that the digest identifies, and otherwise one for the stretch.
+-- each message that the digest identifies, and otherwise one for the stretch, in which a pack counts once.
 --
 -- The finding is undecided if omissible messages can account for it. So can a lost body whose host has yet to be
 -- notified of a gap, or whose `body_lost` event may be in a missing segment.
@@ -20,19 +20,21 @@ WITH omissible AS (
     LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = c.client AND u.place = c.place
     WHERE c.is_omissible OR c.may_lack_body
     GROUP BY c.client, c.epoch, c.high, u.position)
-SELECT *, if(excused >= count, 'undecided', 'violation') AS severity,
-    if(excused >= count, concat(', perhaps because ',
+SELECT *, if(excused >= lacking, 'undecided', 'violation') AS severity, coalesce(message_count, lacking) AS count,
+    if(excused >= lacking, concat(', perhaps because ',
         if(is_omissible, 'of a refusal at another station, a lost body or a delivery to an earlier device',
             'a body was lost with its station')), '') AS remark
 FROM (
     SELECT d.client, d.station, d.epoch, d.wall, u.id AS message,
         coalesce(u.place, d.other_place) AS other_place, coalesce(u.place, d.place) AS place,
-        if(u.id IS NULL, d.owed - d.sent, 1) AS count, o.count AS excused, o.is_omissible,
+        if(u.id IS NULL, d.owed - d.sent, 1) AS lacking, u.message_count, o.count AS excused, o.is_omissible,
         if(u.id IS NULL,
-            concat(d.owed - d.sent, ' of the ', d.owed, ' messages at positions ', d.first_position, ' to ', d.high),
+            concat(d.owed - d.sent, ' of the ', d.owed, ' messages{{ ' or packs' if any('packs') }} at positions ',
+                d.first_position, ' to ', d.high),
             concat('message ', {{ slot_of('u.id') }}, ':', {{ n_of('u.id') }}, ' at position ', u.position)) AS what
     FROM {{ ref('mismatched_counts') }} d
-    LEFT JOIN {{ ref('unsent_claims') }} u ON u.client = d.client AND u.epoch = d.epoch AND u.high = d.high
+    LEFT JOIN {{ with_counts(ref('unsent_claims'), 'id') }} u
+        ON u.client = d.client AND u.epoch = d.epoch AND u.high = d.high
     LEFT JOIN omissible o ON o.client = d.client AND o.epoch = d.epoch AND o.high = d.high
         AND o.position IS NOT DISTINCT FROM u.position
     WHERE d.sent < d.owed)

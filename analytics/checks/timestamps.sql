@@ -3,18 +3,18 @@
 -- table understated_entries
 -- One row for each entry whose hybrid clock or vector timestamp is behind what its sender knew. prior# is the highest
 -- entry of origin # that the sender had received before it sent, and `clock` is the highest clock that it had received
--- or sent.
+-- or sent. A pack takes one value of the clock per message, and `hlc` is the first of them.
 WITH fresh AS (
     SELECT client, number, hlc
         {% for slot in slots %},
         {{ 'within' if slot in cuts else 'received' }}{{ slot }} AS within{{ slot }}{% endfor %}
     FROM {{ ref('causes') }})
-SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc, x.wall, x.has_origin, x.is_within_cut, p.clock,
-    {{ each('p.prior#, t.stamp#') }}
+SELECT x.id, x.slot, x.n, x.client, x.number, x.hlc - x.message_count + 1 AS hlc, x.wall, x.has_origin, x.is_within_cut,
+    p.clock, {{ each('p.prior#, t.stamp#') }}
 FROM {{ scan('fresh', 'client', 'number', max=dict(vector('prior#', 'within#'), clock='hlc')) }} p
 JOIN {{ ref('entries') }} x ON x.client = p.client AND x.number = p.number AND x.is_sent
 JOIN {{ ref('stamps') }} t ON t.id = x.id
-WHERE x.hlc <= p.clock OR {{ each('t.stamp# < p.prior#', ' OR ') }}
+WHERE x.hlc - x.message_count < p.clock OR {{ each('t.stamp# < p.prior#', ' OR ') }}
 
 -- check clock_not_extension if any('understated_entries', 'hlc <= clock')
 -- says {message} of host {host} has clock {hlc}, but the host had {other} with clock {clock} before it sent at {place:place}

@@ -137,8 +137,9 @@ SELECT e.client, e.doubt, g.station, g.cause,
     coalesce(m.passed, 0)
 FROM {{ ref('exposed_clients') }} e JOIN {{ ref('log_gaps') }} g ON g.doubt = e.doubt
 LEFT JOIN (
-    SELECT client, doubt, bool_or(is_pending) AS has_pending, count(if(is_new, 1, NULL)) AS passed
-    FROM {{ ref('unchecked_messages') }} GROUP BY client, doubt) m ON m.client = e.client AND m.doubt = e.doubt
+    SELECT client, doubt, bool_or(is_pending) AS has_pending, {{ total('is_new') }} AS passed
+    FROM {{ with_counts(ref('unchecked_messages')) }} GROUP BY client, doubt) m
+    ON m.client = e.client AND m.doubt = e.doubt
 LEFT JOIN (
     SELECT client, doubt, max(wall) AS last, max(if(is_unchecked, wall, NULL)) AS last_unchecked
     FROM {{ ref('overlapping_claims') }} GROUP BY client, doubt) c ON c.client = e.client AND c.doubt = e.doubt

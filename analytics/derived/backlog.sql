@@ -9,7 +9,9 @@
 -- joined since then has no carried position, so the one in its own log is used. The carried file has short column
 -- names, which are expanded here.
 SELECT b.id, {{ slot_of('b.id') }} AS slot, {{ n_of('b.id') }} AS n, b.wall, b.has_origin,
-    {% for fact, stored in FACTS.items() %}b.{{ stored }} AS {{ fact }}, {% endfor %}
+    {% for fact, stored in FACTS.items() %}
+    {{ 'b.' ~ stored if backlog_has_counts or fact != 'message_count' else 'CAST(1 AS BIGINT)' }} AS {{ fact }},
+    {% endfor %}
     coalesce(t.position_count, 0) AS position_count
     {% for slot in slots %}
     {% if slot in backlog_slots %}

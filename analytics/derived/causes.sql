@@ -4,9 +4,11 @@
 -- One row for each sequence number that a client has used in an unsettled entry. `copies` counts the entries with that
 -- number, and `id` is the lowest of them. `place` is how far the client had received when it sent, according to its
 -- journal if it has one, and never decreases from one number to the next. `previous` is the client's preceding number
--- in the logs, and `previous_clock` is the highest hybrid clock of its earlier messages.
+-- in the logs, and `previous_clock` is the highest hybrid clock of its earlier messages. A pack has one row, for its
+-- last number, and begins at `first_number`.
 WITH numbered AS (
     SELECT x.client, x.number, min(x.id) AS id, count(*) AS copies, bool_and(x.is_resent) AS is_resent,
+        min({{ first_number('x') }}) AS first_number,
         min(if(x.is_within_cut AND NOT x.has_old_number, x.hlc, NULL)) AS hlc,
     {% if any('journals') %}
         min(if(j.client IS NULL, x.place, coalesce(s.place, -1))) AS own_place
@@ -20,7 +22,7 @@ WITH numbered AS (
     WHERE x.is_sent
     GROUP BY x.client, x.number)
 SELECT client, number, id, copies, is_resent, hlc, greatest(own_place, previous_place) AS place, previous,
-    previous_clock
+    previous_clock, first_number
 FROM {{ scan('numbered', 'client', 'number', exclusive=true,
              max={'previous_place': 'own_place', 'previous': 'number', 'previous_clock': 'hlc'}) }}
 

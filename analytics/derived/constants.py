@@ -23,6 +23,7 @@ from roamcast.middleware.model.delivery_log import (
 )
 from roamcast.middleware.model.host_frames import JOINED_AT
 from roamcast.middleware.model.message_keys import INCARNATION_MASK
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.reports import Outcome
 from roamcast.middleware.model.rows import (
     CONTROL_KINDS,
@@ -48,6 +49,7 @@ CONSTANTS: dict[str, Any] = {
     "PLACE_SHIFT": PLACE_SHIFT,
     "PLACE_LIMIT": 1 << PLACE_SHIFT,
     "PLACE_ZERO": PLACE_ZERO,
+    "ID_STEP": ID_STEP,
     "NEVER": NEVER,
     "DIGEST_MODULUS": DIGEST_MODULUS,
     "SLOT_FACTOR": SLOT_FACTOR,

@@ -5,7 +5,7 @@
 
 -- view counted_messages
 -- One row for each message that is new in this night. A resent message is new only if all its entries are.
-SELECT message, kind, first_wall
+SELECT message, kind, first_wall, message_count
 FROM {{ ref('messages') }}
 {% if any('aliases') %}
 ANTI JOIN (
@@ -46,32 +46,43 @@ WHERE NOT d.was_counted AND (d.wall >= {{ counted_from }} OR NOT d.acked)
 -- the session began. It is all of it if the acknowledgement came with a later connection: then it follows the session's
 -- last `ack` event, or that event has the very time of a handoff or a new session. A journal shows whether a message
 -- had expired. Without one, the time of the acknowledgement decides.
+--
+-- The row stands for `message_count` messages, which precede the last `later` ones of their pack. A pack that expired
+-- while the application was reading it has one row for each of its two parts.
 WITH comebacks AS (
     SELECT client, wall FROM {{ ref('logged_sessions') }} UNION SELECT client, wall FROM {{ ref('handoffs') }}),
 heard_sessions AS (
     SELECT s.client, s.epoch, s.station, s.wall, s.last_wall - if(r.wall IS NULL, 0, 1) AS heard_until
-    FROM {{ ref('logged_sessions') }} s LEFT JOIN comebacks r ON r.client = s.client AND r.wall = s.last_wall)
-SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, c.position, c.stretch_end,
-    greatest(if(c.wall > s.heard_until, c.wall, least(s.wall, c.wall)) - c.sent_at, 0) AS offline,
-{% if any('deadlines') and any('journals') %}
-    if(g.client IS NULL, coalesce(c.wall >= x.expires, false), k.client IS NOT NULL)
-{% elif any('deadlines') %}
-    coalesce(c.wall >= x.expires, false)
+    FROM {{ ref('logged_sessions') }} s LEFT JOIN comebacks r ON r.client = s.client AND r.wall = s.last_wall),
+acknowledged AS (
+    SELECT c.client, c.epoch, c.station, c.id, c.sent_at, c.wall, c.position, c.stretch_end, c.message_count AS whole,
+        greatest(if(c.wall > s.heard_until, c.wall, least(s.wall, c.wall)) - c.sent_at, 0) AS offline,
+    {% if any('deadlines') and any('journals') %}
+        if(g.client IS NULL, if(c.wall >= x.expires, c.message_count, 0), least(coalesce(k.skipped, 0), c.message_count))
+    {% elif any('deadlines') %}
+        if(c.wall >= x.expires, c.message_count, 0)
+    {% else %}
+        0
+    {% endif %} AS expired
+    FROM {{ with_counts(ref('new_claims'), 'id') }} c
+    JOIN heard_sessions s ON s.client = c.client AND s.epoch = c.epoch AND s.station = c.station
+    {% if any('deadlines') %}
+    LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
+    {% if any('journals') %}
+    LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('journal_rows') }} WHERE acked) g
+        ON g.client = c.client AND g.message = c.message
+    LEFT JOIN (SELECT client, message, max(skipped) AS skipped FROM {{ ref('expired_skips') }} GROUP BY client, message) k
+        ON k.client = c.client AND k.message = c.message
+    {% endif %}
+    {% endif %}
+    WHERE c.acked AND c.message IS NOT NULL)
+{% if any('packs') and any('expired_skips') %}
+SELECT *, if(is_expired, expired, whole - expired) AS message_count, if(is_expired, 0, expired) AS later
+FROM acknowledged CROSS JOIN (VALUES (false), (true)) AS parts (is_expired)
+WHERE if(is_expired, expired > 0, expired < whole)
 {% else %}
-    false
-{% endif %} AS is_expired
-FROM {{ ref('new_claims') }} c
-JOIN heard_sessions s ON s.client = c.client AND s.epoch = c.epoch AND s.station = c.station
-{% if any('deadlines') %}
-LEFT JOIN {{ ref('deadlines') }} x ON x.id = c.id
-{% if any('journals') %}
-LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('journal_rows') }}) g ON g.client = c.client
-    AND g.message = c.message
-LEFT JOIN (SELECT DISTINCT client, message FROM {{ ref('expired_skips') }}) k
-    ON k.client = c.client AND k.message = c.message
+SELECT *, expired > 0 AS is_expired, whole AS message_count, 0 AS later FROM acknowledged
 {% endif %}
-{% endif %}
-WHERE c.acked AND c.message IS NOT NULL
 
 -- query last_entries
 -- One row for each origin, with the last of its entries that this night has counted.

@@ -13,10 +13,12 @@ GROUP BY id
 
 -- table expired_skips if any('skipped_events') and any('journals')
 -- One row for each delivery in a journal that the agent skipped as expired. The agent acknowledged the message itself,
--- and the application never got it. Messages that no log has are left out.
-SELECT g.client, g.place, g.id, g.message, g.wall
+-- and the application never got it. Messages that no log has are left out. Of a pack, the agent skips the last
+-- `skipped` messages.
+SELECT g.client, g.place, g.id, g.message, g.wall, k.skipped
 FROM {{ ref('journal_rows') }} g
-SEMI JOIN (SELECT f.client, {{ id('s.slot', 's.n') }} AS id
-    FROM {{ ref('skipped_events') }} s JOIN {{ ref('files') }} f ON f.file = s.file) k
+JOIN (
+    SELECT f.client, {{ id('s.slot', 's.n') }} AS id, count(*) AS skipped
+    FROM {{ ref('skipped_events') }} s JOIN {{ ref('files') }} f ON f.file = s.file GROUP BY f.client, s.slot, s.n) k
     ON k.client = g.client AND k.id = g.id
-WHERE g.message IS NOT NULL
+WHERE g.message IS NOT NULL AND g.acked

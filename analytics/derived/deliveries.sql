@@ -170,7 +170,7 @@ UNION ALL
 SELECT client, epoch, station, position, place, id, message, acked, wall FROM {{ ref('journal_claims') }}
 WHERE is_before_journal OR is_in_hole OR is_withheld
 UNION ALL
-SELECT client, epoch, 0, cursor, place, id, message, true, wall FROM {{ ref('journal_rows') }}
+SELECT client, epoch, 0, cursor, place, id, message, acked, wall FROM {{ ref('journal_rows') }}
 {% endif %}
 
 -- view ordered_deliveries

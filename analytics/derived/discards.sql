@@ -74,7 +74,7 @@ WITH unreceived AS (
     {% endif %}),
 assigned AS (
     SELECT u.client, u.message, u.is_notified, a.host, a.began, a.station, a.cause, a.ended_at, m.first_wall,
-        {{ had_waited }} AS had_waited,
+        m.message_count, {{ had_waited }} AS had_waited,
         row_number() OVER (PARTITION BY u.client, u.message ORDER BY a.notice, {{ had_waited }} DESC) AS turn
     FROM unreceived u
     JOIN {{ ref('messages') }} m ON m.message = u.message AND m.kind < {{ Kind.ONLINE }}
@@ -83,7 +83,7 @@ assigned AS (
         AND if(u.is_notified, x.n <= {{ item('a.base', 'x.slot') }},
             a.notice IS NULL AND a.cause IS NOT NULL AND {{ had_waited }}))
 SELECT d.client, d.host, d.began, d.message, d.station, d.cause, greatest(d.ended_at, d.first_wall) AS discarded_at,
-    (c.host IS NULL OR {{ n_of('d.message') }} > {{ lookup(slot_of('d.message'), counted_entries, 0) }})
+    d.message_count, (c.host IS NULL OR {{ n_of('d.message') }} > {{ lookup(slot_of('d.message'), counted_entries, 0) }})
         AND (d.cause IS NULL OR greatest(d.ended_at, d.first_wall) >= {{ discards_from }}) AS is_new
 FROM assigned d
 LEFT JOIN {{ ref('carried_discards') }} c ON c.host = d.host AND c.began = d.began
@@ -100,8 +100,8 @@ WHERE d.turn = 1 AND (d.cause IS NULL OR d.had_waited)
 
 -- query discard_counts if any('discards')
 -- One row for each absence with discards: how many are `new`, and how many of those belong to the day's figures.
-SELECT host, began, min(client) AS client, min(cause) AS cause, count(if(is_new, 1, NULL)) AS new,
-    count(if(is_new AND cause IS NOT NULL AND discarded_at >= {{ counted_from }}, 1, NULL)) AS of_day,
+SELECT host, began, min(client) AS client, min(cause) AS cause, {{ total('is_new') }} AS new,
+    {{ total('is_new AND cause IS NOT NULL AND discarded_at >= ' ~ counted_from) }} AS of_day,
     min(if(is_new, discarded_at, NULL)) AS wall
 FROM {{ ref('discards') }}
 GROUP BY host, began
@@ -113,8 +113,8 @@ ORDER BY host, began
 -- that were skipped.
 -- Example: bob stays away beyond `away-max` while three messages wait for him.
 SELECT 'info' AS severity, client, min(station) AS station, min(message) AS message,
-    min(discarded_at) AS wall, count(*) AS count,
-    concat(count(*), if(count(*) = 1, ' waiting message', ' waiting messages')) AS amount,
+    min(discarded_at) AS wall, {{ total() }} AS count,
+    concat({{ total() }}, if({{ total() }} = 1, ' waiting message', ' waiting messages')) AS amount,
     CASE min(cause) {% for cause, words in discard_causes.items() %}WHEN '{{ cause }}' THEN '{{ words }}' {% endfor %}END
         AS reason
 FROM {{ ref('discards') }}

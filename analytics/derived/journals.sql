@@ -25,24 +25,42 @@ SELECT g.client, g.log, x.id
 FROM {{ ref('given_rows') }} g JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }}
 LEFT JOIN {{ ref('clients') }} s ON s.client = x.client
 WHERE ({{ among('g.slot', lost) }} OR ({{ among('g.slot', gaps_of_day) }} AND NOT x.has_origin))
-    AND (x.scope = {{ TO_NOBODY }} OR g.number <> if(x.kind = {{ Kind.REPORT }}, x.n, x.number)
+    AND (x.scope = {{ TO_NOBODY }}
+        OR if(x.kind = {{ Kind.REPORT }}, g.number <> x.n, g.number NOT BETWEEN {{ first_number('x') }} AND x.number)
         OR (x.is_sent AND (s.incarnation & {{ 2 ** 32 - 1 }}) <> g.host32))
 
+-- view journal_messages
+-- One row for each message in a usable journal, unless an earlier night has settled it and it is not in that client's
+-- backlog. `message` is null if no log has the entry, or if its id was reused. A row `is_packed` if it is one of the
+-- messages `first_number` to `last_number` of a pack.
+SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc, x.sent_at, {{ first_number('x') }} AS first_number,
+    x.number AS last_number,
+    coalesce(x.message_count > 1 AND g.number BETWEEN {{ first_number('x') }} AND x.number, false) AS is_packed
+FROM {{ ref('given_rows') }} g
+LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log
+LEFT JOIN {{ ref('known_entries') }} x ON x.id = {{ id('g.slot', 'g.n') }} AND r.id IS NULL
+{% if any('carried_pending') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
+WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
+    AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_pending') }})
+
 -- table journal_rows if any('given_events')
--- One row for each delivery in a usable journal, unless an earlier night has settled the message and it is not in that
--- client's backlog. `message` is null if no log has the entry, or if its id was reused. A journal is written in the
--- order of delivery, whatever positions it states, so `place` is a running maximum and never decreases.
-WITH unsettled AS (
-    SELECT g.*, {{ id('g.slot', 'g.n') }} AS id, x.message, x.hlc
-    FROM {{ ref('given_rows') }} g
-    LEFT JOIN {{ ref('reused_ids') }} r ON r.client = g.client AND r.log = g.log
-    LEFT JOIN {{ ref('known_entries') }} x
-        ON x.id = {{ id('g.slot', 'g.n') }} AND r.id IS NULL
-    {% if any('carried_pending') %}LEFT JOIN {{ ref('backlog') }} b ON b.client = g.client AND b.id = x.id{% endif %}
-    WHERE g.is_usable AND NOT coalesce(x.repeats_settled, false)
-        AND (g.n >= {{ lookup('g.slot', floor, 0) }} {{ 'OR b.id IS NOT NULL' if any('carried_pending') }}))
-SELECT client, log, epoch, cursor, place, id, message, hlc, number, wall, seg, off, path
-FROM {{ scan('unsettled', 'client', 'log', max={'place': place('epoch', 'cursor')}) }}
+-- One row for each delivery in `journal_messages`. A journal is written in the order of delivery, whatever positions it
+-- states, so `place` is a running maximum and never decreases.
+--
+-- A pack may be given in parts, in several sessions. Each part is one row, which stands for `message_count` events from
+-- `log` to `last_log`. Only the part with the pack's last message is `acked`, because only that moves the cursor.
+WITH parts AS (
+    {% if any('packs') %}
+    SELECT client, epoch, cursor, id, message, hlc, min(log) AS log, max(log) AS last_log, max(number) AS number,
+        max(wall) AS wall, {% for name in ('seg', 'off', 'path') %}min_by({{ name }}, log) AS {{ name }}, {% endfor %}
+        count(*) AS message_count, bool_or(number = last_number OR coalesce(first_number = last_number, true)) AS acked
+    FROM {{ ref('journal_messages') }}
+    GROUP BY client, epoch, cursor, id, message, hlc, if(is_packed, NULL, log)
+    {% else %}
+    SELECT *, log AS last_log, 1 AS message_count, true AS acked FROM {{ ref('journal_messages') }}
+    {% endif %})
+SELECT client, log, last_log, epoch, cursor, place, id, message, hlc, number, wall, seg, off, path, message_count, acked
+FROM {{ scan('parts', 'client', 'log', max={'place': place('epoch', 'cursor')}) }}
 
 -- view journal_sends
 -- One row for each sequence number in a usable journal, with the place up to which the client had received when it
@@ -95,7 +113,7 @@ absent AS (
         {{ pick('m.position', 's.station') }} AS position
     FROM offered o
     SEMI JOIN {{ ref('journals') }} j ON j.client = o.client
-    ANTI JOIN {{ ref('journal_rows') }} g ON g.client = o.client AND g.message = o.message
+    ANTI JOIN {{ ref('journal_rows') }} g ON g.client = o.client AND g.message = o.message AND g.acked
     JOIN {{ ref('messages') }} m ON m.message = o.message AND m.scope = {{ TO_TOPIC }}
     JOIN {{ ref('logged_sessions') }} s ON s.session = o.session)
 -- The message is presence that is older than what the application may already have. The newer presence may have
@@ -136,27 +154,30 @@ WHERE NOT c.is_sub AND (NOT sc.is_covered OR sc.spool_position IS NOT NULL)
 -- Three flags say that the journal need not confirm the claim. `is_before_journal`: it precedes the journal's
 -- beginning. `is_in_hole`: a killed agent may have lost the record. `is_withheld`: the agent need not have passed the
 -- message on, its body was lost, or the journal may end before it. A journal may end before a message that the
--- application still holds, and at midnight if the host's clock is ahead.
-WITH journaled AS (SELECT client, message, min(log) AS log, min_by(epoch, log) AS epoch FROM {{ ref('journal_rows') }}
-    GROUP BY client, message)
-SELECT c.*, g.log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
-    c.place > j.last_place AS is_after_journal,
+-- application still holds, and at midnight if the host's clock is ahead. A journal may also end, or a hole begin,
+-- within a pack, so the `end_place` of a pack lies beyond its place.
+WITH journaled AS (
+    SELECT client, message, min(log) AS log, min(last_log) AS last_log, min_by(epoch, log) AS epoch
+    FROM {{ ref('journal_rows') }} WHERE acked GROUP BY client, message),
+spanned AS (SELECT *, place + if(message_count > 1, 1, 0) AS end_place FROM {{ with_counts(ref('claims'), 'id') }})
+SELECT c.*, g.log, g.last_log, g.epoch AS journal_epoch, c.place < j.first_place AS is_before_journal,
+    c.end_place > j.last_place AS is_after_journal,
     {{ 'b.id IS NOT NULL' if any('body_lost_events') else 'false' }}
         {% if lost and gap_ends %}OR {{ may_hide_lost_body('c.station', 'x') }}{% endif %} AS may_lack_body,
     g.log IS NULL AND c.acked AND h.client IS NOT NULL AS is_in_hole,
     g.log IS NULL AND coalesce(
-        (c.acked AND c.place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))
+        (c.acked AND c.end_place > j.last_place AND (NOT c.reported OR greatest(c.wall, x.hlc) >= {{ margin_start }}))
         OR x.kind = {{ Kind.REFUSED }} OR r.client IS NOT NULL
         OR (x.scope = {{ TO_SENDER }} AND x.client <> c.client)
         OR u.client IS NOT NULL {{ 'OR b.is_notified' if any('body_lost_events') }}
         {% if any('withheld') %}OR w.client IS NOT NULL{% endif %}, false) AS is_withheld
-FROM {{ ref('claims') }} c
+FROM spanned c
 JOIN {{ ref('journals') }} j ON j.client = c.client
 LEFT JOIN journaled g ON g.client = c.client AND g.message = c.message
 LEFT JOIN {{ ref('known_entries') }} x ON x.id = c.id AND c.message IS NOT NULL
-LEFT JOIN (SELECT DISTINCT k.client,
-    k.place FROM {{ ref('claims') }} k JOIN {{ ref('journal_holes') }} o ON o.client = k.client
-           WHERE k.place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
+LEFT JOIN (
+    SELECT DISTINCT k.client, k.place FROM spanned k JOIN {{ ref('journal_holes') }} o ON o.client = k.client
+    WHERE k.end_place > o.low AND k.place < o.high) h ON h.client = c.client AND h.place = c.place
 -- If the sender resends a message that the journal has from beyond the cut of a lost station, the agent drops the copy.
 LEFT JOIN (
     SELECT DISTINCT g.client, s.client AS sender, g.number

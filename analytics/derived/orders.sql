@@ -2,6 +2,9 @@
 --
 -- There is one `order` event per entry and station. Only this file reads them all; other steps read `entries`, which
 -- has one row per entry and a column per station.
+--
+-- A pack is delivered as a whole, so all steps treat it as one message. Only the checks of sequence numbers and of
+-- journals look inside, and the figures weigh it by its `message_count`.
 
 -- table position_bitmaps
 -- One row for each station and block of 32 positions in which it has logged an entry. `bits` has one bit for each
@@ -32,12 +35,16 @@ WHERE turn > 1
 
 -- view order_rows
 -- One row for each `order` event, with the id of its entry. `is_placed` is false if an earlier event holds its
--- position.
+-- position. `message_count` is the number of messages that the entry stands for by that station's log.
+SELECT o.*, {{ id('o.slot', 'o.n') }} AS id, {{ 'd.file IS NULL' if any('position_conflicts') else 'true' }} AS is_placed,
+    {{ 'coalesce(p.count, 1)' if any('packed_events') else 'CAST(1 AS BIGINT)' }} AS message_count
+FROM {{ ref('order_events') }} o
 {% if any('position_conflicts') %}
-SELECT o.*, {{ id('o.slot', 'o.n') }} AS id, d.file IS NULL AS is_placed
-FROM {{ ref('order_events') }} o LEFT JOIN {{ ref('position_conflicts') }} d ON d.file = o.file AND d.off = o.off
-{% else %}
-SELECT *, {{ id('slot', 'n') }} AS id, true AS is_placed FROM {{ ref('order_events') }}
+LEFT JOIN {{ ref('position_conflicts') }} d ON d.file = o.file AND d.off = o.off
+{% endif %}
+{% if any('packed_events') %}
+LEFT JOIN (SELECT station, slot, n, max(count) AS count FROM {{ ref('packed_events') }} GROUP BY station, slot, n) p
+    ON p.station = o.station AND p.slot = o.slot AND p.n = o.n
 {% endif %}
 
 -- view orders
@@ -104,7 +111,7 @@ FROM {{ ref('backlog_entries') }}
         {{ 'OR r.id IS NOT NULL' if any('unlogged_repeats') }})
 {%- endset %}
 SELECT f.id, f.slot, f.n, f.kind, f.number, f.hlc, f.addressee, f.size, f.wall, f.has_origin, f.position_count,
-    {{ each('f.position#, f.wall#') }},
+    f.message_count, {{ each('f.position#, f.wall#') }},
     least(f.hlc, f.wall) AS sent_at, c.client,
     c.client IS NOT NULL AND {{ among('f.kind', SENT_KINDS) }} AS is_sent,
     f.n < {{ lookup('f.slot', floor, 0) }} AS is_settled, f.is_backlog,
@@ -143,6 +150,10 @@ SELECT * FROM {{ ref('all_entries') }} WHERE NOT is_settled
 -- One row for each entry that is unsettled, or that is settled but carried in some host's backlog (see backlog.sql).
 SELECT * FROM {{ ref('all_entries') }} WHERE NOT is_settled OR is_backlog
 
+-- table packs if any('packed_events') or (backlog_has_counts and any('carried_entries', 'message_count > 1'))
+-- One row for each entry that is a pack, or the refusal of one.
+SELECT id, message_count FROM {{ ref('all_entries') }} WHERE message_count > 1
+
 -- view placements
 -- One row for each unsettled entry and each station that has ordered it, with its first position there and the time
 -- (`placed_at`).
@@ -150,7 +161,7 @@ SELECT *
 FROM (
     SELECT k.station, {{ pick('x.position', 'k.station') }} AS position, {{ pick('x.wall', 'k.station') }} AS placed_at,
         x.id, x.slot, x.n, x.message, x.kind, x.scope, x.target, x.hlc, x.wall, x.sent_at, x.is_resent,
-        x.repeats_settled
+        x.repeats_settled, x.message_count
     FROM {{ ref('entries') }} x CROSS JOIN {{ all_slots('k', 'station') }})
 WHERE position IS NOT NULL
 

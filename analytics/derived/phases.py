@@ -46,6 +46,7 @@ class Stations(Phase):
     """Each has a column in every vector."""
     backlog_slots: Sequence[int]
     """The slots that have columns in the carried backlog."""
+    backlog_has_counts: bool
     cuts: Mapping[int, int]
     """The last entry of each station that has ended."""
     lost: Collection[int]

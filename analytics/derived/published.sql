@@ -7,7 +7,8 @@ FROM {{ ref('clients') }} c LEFT JOIN {{ ref('joins') }} j ON j.client = c.clien
 
 -- query published_messages if any('order_events') or any('carried_entries')
 -- One row for each log entry that is not settled, or is in the backlog.
-SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addressee, size, wall, has_origin
+SELECT slot, n, kind, coalesce(client, -1) AS client, number, hlc, place, addressee, size, wall, has_origin,
+    message_count
 FROM {{ ref('known_entries') }} ORDER BY slot, n
 
 -- query published_stamps if any('stamp_changes')
@@ -143,10 +144,9 @@ SELECT client, epoch, former, station, began, ended, ended AS wall
 FROM {{ ref('handoff_gaps') }} ORDER BY client, epoch, station
 
 -- query published_deliveries
--- One row for each delivery that was acknowledged during the day, or is not acknowledged yet.
-SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ n_of('d.id') }} AS n, d.station, d.epoch,
-    d.position,
-    d.wall, d.acked
-FROM {{ ref('new_claims') }} d JOIN {{ ref('clients') }} c ON c.client = d.client
+-- One row for each delivery of a message that was acknowledged during the day, or is not acknowledged yet.
+SELECT c.name, c.incarnation, d.place, {{ slot_of('d.id') }} AS slot, {{ own_n('d.id') }} AS n, d.station, d.epoch,
+    d.position, d.wall, d.acked
+FROM {{ unpacked(with_counts(ref('new_claims'))) }} d JOIN {{ ref('clients') }} c ON c.client = d.client
 WHERE d.message IS NOT NULL OR d.wall >= {{ since }} OR d.wall = 0
-ORDER BY d.client, d.place, d.station
+ORDER BY d.client, d.place, d.station, d.behind DESC

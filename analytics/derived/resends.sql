@@ -8,9 +8,9 @@
 SELECT DISTINCT station, {{ id('slot', 'n') }} AS id FROM {{ ref('duplicate_events') }}
 
 -- table aliases if any('duplicate_events') or any('resumed_events', 'alone <> 0')
--- One row for each entry of a message that was resent and correctly suppressed: its entries agree in kind, addressee
--- and size, and no station delivered more than one. `message` is the lowest of their ids, and `copies` counts them.
--- Other entries that share a sequence number are reported as `sent_twice`.
+-- One row for each entry of a message that was resent and correctly suppressed: its entries agree in kind, addressee,
+-- size and count, and no station delivered more than one. `message` is the lowest of their ids, and `copies` counts
+-- them. Other entries that share a sequence number are reported as `sent_twice`.
 --
 -- A refusal is a message of its own, because it reaches the sender even as a duplicate. So is an entry beyond the cut
 -- of a lost station, which no other station has seen. A message `is_contested` if one station accepted it and another
@@ -35,6 +35,7 @@ resent AS (
     FROM sent LEFT JOIN (SELECT *, true AS has_failed_over FROM failed_over) USING (host, incarnation)
     GROUP BY host, incarnation, number
     HAVING count(*) > 1 AND bool_or(is_marked OR has_failed_over IS NOT NULL)
+        AND min(message_count) = max(message_count)
         {% for fact in ('kind', 'addressee') %}
         AND coalesce(min(if(is_refused, NULL, {{ fact }})) = max(if(is_refused, NULL, {{ fact }})), true)
         {% endfor %}
@@ -57,14 +58,14 @@ SELECT message, min(scope) AS scope, min(target) AS target, min(kind) AS kind, m
     min(wall) AS wall, least({{ each('min(wall#)') }}, {{ NEVER }}) AS first_wall,
     least({{ each('min(wall#)') }}, min(sent_at)) AS sent_at, {{ each('min(position#) AS position#') }},
     bool_and(is_within_cut) AS is_within_cut, bool_or(is_contested) AS is_contested,
-    bool_or(is_backlog) AS is_backlog
+    bool_or(is_backlog) AS is_backlog, min(message_count) AS message_count
 FROM {{ ref('known_entries') }}
 WHERE NOT repeats_settled
 GROUP BY message
 {% else %}
 SELECT message, scope, target, kind, client, number, place, addressee, copies, hlc, wall,
     least({{ each('wall#') }}, {{ NEVER }}) AS first_wall, least({{ each('wall#') }}, sent_at) AS sent_at,
-    {{ each('position#') }}, is_within_cut, is_contested, is_backlog
+    {{ each('position#') }}, is_within_cut, is_contested, is_backlog, message_count
 FROM {{ ref('known_entries') }}
 WHERE NOT repeats_settled
 {% endif %}

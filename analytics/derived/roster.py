@@ -95,7 +95,7 @@ def build_roster(
     roster = Roster(slots, clients, names, station_ends, retired, _broken(journals, owners), restatements, adopted)
 
     # A vector needs at least one column, and no station has slot 0.
-    workspace.enter(Stations(slots or [0], backlog.slots, roster.cuts, roster.lost))
+    workspace.enter(Stations(slots or [0], backlog.slots, backlog.has_counts, roster.cuts, roster.lost))
     workspace.enter(Restatements(restatements, repairs))
     workspace.put("clients", _client_rows(roster, options), CLIENTS)
     workspace.put("files", _file_rows(loaded, owners, roster.broken_journals), FILES)

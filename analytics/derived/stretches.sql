@@ -216,7 +216,7 @@ WHERE d.sent = 0 OR (d.sent = d.owed - 1 AND c.digest = d.lacking_digest)
 -- One row for each of the day's deliveries that no count confirms, with the `reason`. That is its stretch's reason, or
 -- 'older_station' if the station's release logs no counts, or 'no_count' if it is in no stretch.
 -- In the log of a later release, only the acknowledgement of a session's opening has a `span` of 0.
-SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end,
+SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end, c.message_count,
     if(c.position <= o.cursor, 'older_station', 'no_count') AS reason
 FROM {{ ref('counted_claims') }} c
 LEFT JOIN (
@@ -226,7 +226,7 @@ LEFT JOIN (
 WHERE c.stretch_end IS NULL AND NOT c.is_expired
 {% if any('differing_stretches') %}
 UNION ALL
-SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end, d.reason
+SELECT c.client, c.epoch, c.station, c.position, c.id, c.stretch_end, c.message_count, d.reason
 FROM {{ ref('counted_claims') }} c
 JOIN {{ ref('differing_stretches') }} d
     ON d.client = c.client AND d.epoch = c.epoch AND d.station = c.station AND d.high = c.stretch_end
@@ -236,11 +236,14 @@ WHERE NOT c.is_expired AND d.reason IS NOT NULL
 -- table inferred_totals
 -- One row for each session, stretch and reason, with the `count` of those deliveries. The ones that no journal shows are
 -- `unchecked`, and have the positions `low` to `high`.
-SELECT client, epoch, reason, count(*) AS count, count(unshown) AS unchecked, min(unshown) AS low, max(unshown) AS high
+SELECT client, epoch, reason, {{ total() }} AS count, {{ total('unshown IS NOT NULL') }} AS unchecked,
+    min(unshown) AS low, max(unshown) AS high
 FROM (
     SELECT *, {{ 'if(j.id IS NULL, position, NULL)' if any('journals') else 'position' }} AS unshown
     FROM {{ ref('inferred_claims') }}
-    {% if any('journals') %}LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('journal_rows') }}) j USING (client, id){% endif %})
+    {% if any('journals') %}
+    LEFT JOIN (SELECT DISTINCT client, id FROM {{ ref('journal_rows') }} WHERE acked) j USING (client, id)
+    {% endif %})
 GROUP BY client, epoch, stretch_end, reason
 
 -- query inferred_counts if any('inferred_totals')
@@ -253,7 +256,7 @@ SELECT reason, CAST(sum(count) AS BIGINT) AS count FROM {{ ref('inferred_totals'
 SELECT client, epoch, low, high, reason, unchecked FROM {{ ref('inferred_totals') }} WHERE unchecked > 0
 {% if any('exposed_clients') %}
 UNION ALL
-SELECT c.client, c.epoch, min(c.position), max(c.position), 'gap', count(*)
+SELECT c.client, c.epoch, min(c.position), max(c.position), 'gap', {{ total() }}
 FROM {{ ref('counted_claims') }} c
 SEMI JOIN {{ ref('overlapping_claims') }} o
     ON o.client = c.client AND o.epoch = c.epoch AND o.position = c.position AND o.is_unchecked

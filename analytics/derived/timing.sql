@@ -5,20 +5,20 @@
 -- the acknowledgement. Each histogram of deliveries has a twin that `is_online`, without the time offline. Both come
 -- from one pass over the deliveries, which counts them by the pair of their buckets.
 WITH timed AS (
-    SELECT client, station, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour,
+    SELECT client, station, message_count, CAST(floor(wall / {{ HOUR }}) AS BIGINT) AS hour,
         {{ histogram_bucket('wall - sent_at') }} AS whole, {{ histogram_bucket('wall - sent_at - offline') }} AS online
     FROM {{ ref('counted_claims') }} WHERE NOT is_expired),
 paired AS (
     SELECT CASE WHEN client IS NOT NULL THEN 'client' WHEN hour IS NOT NULL THEN 'hour' ELSE 'home' END AS subject,
-        coalesce(client, hour, station) AS id, whole, online, count(*) AS count
+        coalesce(client, hour, station) AS id, whole, online, {{ total() }} AS count
     FROM timed
     GROUP BY GROUPING SETS ((client, whole, online), (hour, whole, online), (station, whole, online)))
 SELECT subject, id, if(is_online, online, whole) AS bucket, CAST(sum(count) AS BIGINT) AS count, is_online
 FROM paired CROSS JOIN (VALUES (false), (true)) AS twins (is_online)
 GROUP BY subject, id, if(is_online, online, whole), is_online
 UNION ALL
-SELECT 'station', station, bucket, count(*), false
-FROM (SELECT station, {{ histogram_bucket('placed_at - sent_at') }} AS bucket FROM {{ ref('placements') }}
+SELECT 'station', station, bucket, {{ total() }}, false
+FROM (SELECT station, message_count, {{ histogram_bucket('placed_at - sent_at') }} AS bucket FROM {{ ref('placements') }}
       WHERE station <> slot AND placed_at >= {{ since }})
 GROUP BY station, bucket
 
@@ -37,4 +37,4 @@ WHERE former IS NOT NULL AND ended >= {{ since }}
 
 -- query pending_counts if any('pending')
 -- One row for each client with pending messages.
-SELECT client, count(*) AS count FROM {{ ref('pending') }} GROUP BY client
+SELECT client, {{ total() }} AS count FROM {{ with_counts(ref('pending')) }} GROUP BY client

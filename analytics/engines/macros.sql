@@ -31,6 +31,29 @@
     {%- endif %})
 {%- endmacro %}
 
+{#- The lowest sequence number of the entry `x`. A pack has the `number` of its last message. -#}
+{% macro first_number(x) %}({{ x }}.number - {{ x }}.message_count + 1){% endmacro %}
+
+{#- The rows of `source` with the `message_count` of the entry in their column `entry`; 1 if no log has that. -#}
+{% macro with_counts(source, entry='message') -%}
+    {% if any('packs') -%}
+    (SELECT uncounted.*, coalesce(known_pack.message_count, 1) AS message_count
+     FROM {{ source }} uncounted LEFT JOIN {{ ref('packs') }} known_pack ON known_pack.id = uncounted.{{ entry }})
+    {%- else -%}
+    (SELECT *, CAST(1 AS BIGINT) AS message_count FROM {{ source }})
+    {%- endif %}
+{%- endmacro %}
+
+{#- The number of messages in a group of rows with a `message_count`, or in those that meet a condition. -#}
+{% macro total(condition='true') %}CAST(coalesce(sum(if({{ condition }}, message_count, 0)), 0) AS BIGINT){% endmacro %}
+
+{#- The rows of `source`, repeated for each of their `message_count` messages. `behind` is the number of later messages
+    in the same pack, by which `own_n` gives the `n` in the id that applications see. -#}
+{% macro unpacked(source) -%}
+    (SELECT *, {{ 'explode(sequence(0, message_count - 1))' if any('packs') else '0' }} AS behind FROM {{ source }})
+{%- endmacro %}
+{% macro own_n(id) %}({{ n_of(id) }} + behind * {{ ID_STEP }}){% endmacro %}
+
 {#- Element `index` of an array, counted from 0. It is 0 beyond the end. -#}
 {% macro item(array, index) %}coalesce(get({{ array }}, CAST({{ index }} AS INT)), 0){% endmacro %}
 

@@ -12,7 +12,7 @@ _STAGES = {
     "working out who received what": ("deliveries",),
     "checking that the logs are complete": ("evidence", "unchecked"),
     "comparing the stations' logs": ("stations", "restatements"),
-    "comparing the hosts' journals with the logs": ("journals",),
+    "comparing the hosts' journals with the logs": ("journals", "packs"),
     "looking for lost and doubled messages": ("exactly_once", "numbers"),
     "comparing what the stations sent with what they owed": ("stretches", "sent"),
     "checking that messages reached only their recipients": ("audience",),

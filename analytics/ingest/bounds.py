@@ -16,6 +16,7 @@ from roamcast.analytics.model.evidence import DAMAGED, OPEN, TORN, Columns, Segm
 from roamcast.analytics.model.ids import N_MAX
 from roamcast.analytics.model.tables import Flags
 from roamcast.middleware.model.delivery_log import DIGEST_MODULUS, EVENTS, INTS, ORDER, PLACE_ZERO, TEXT, WORD
+from roamcast.middleware.model.packs import MESSAGES_MAX
 from roamcast.middleware.model.rows import DIRECT_KINDS, PRESENCE_KINDS, Kind
 from roamcast.middleware.model.timeline import RUN_IDS
 
@@ -94,6 +95,7 @@ BY_KIND = {
 
 BY_EVENT = {
     ("ack", "count"): (0, (1 << 31) - 1),
+    ("packed", "count"): (2, MESSAGES_MAX),
     ("lossy", "slot"): (0, RUN_IDS[-1]),
     ("posted", "addressee"): _slot,
     ("posted", "number"): _n,

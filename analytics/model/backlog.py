@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-FACTS = ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size")
-"""The columns of an `order` event on which all stations must agree."""
+FACTS = ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size", "message_count")
+"""What all stations must agree on: columns of an `order` event, and the `count` of its `packed` event or else 1."""
 
 PENDING = pa.schema([(name, pa.int64()) for name in ("host", "incarnation", "id")])
 """Which host awaits which entry. Incarnations are signed, with the same bits as in the logs."""
@@ -79,3 +79,8 @@ class Backlog:
     def slots(self) -> list[int]:
         """The stations for which `entries` has columns."""
         return [int(name[1:]) for name in self.entries.file.schema_arrow.names if name.startswith("p")]
+
+    @property
+    def has_counts(self) -> bool:
+        """Whether `entries` has the column `message_count`, which releases up to 0.6.0 did not write."""
+        return "message_count" in self.entries.file.schema_arrow.names

@@ -45,11 +45,13 @@ MESSAGES = _schema(
     ("size", _i32),
     ("wall", _i64),
     ("origin", pa.bool_()),
+    ("message_count", _i32),
 )
 """One row per log entry, sorted by (slot, n). `client`: the sender. `number`: the sender's sequence number. `place`:
 where the sender sent it. Presence has no sender: its `number` is the connection attempt, and its `place` is the rank of
 the host's incarnation. `wall`: the time of the origin station's `order` event, else of the earliest one. `origin`:
-whether the origin station's log has the message."""
+whether the origin station's log has the message. `message_count`: 1, or the number of messages in a pack. A pack has
+the `number` of its last message, and one row in all of these tables except for `GIVEN`, `SENT` and `DELIVERIES`."""
 
 STAMPS = _schema(("slot", _i32), ("entry", _i32), ("n", _i64), ("value", _i64))
 """Changes of vector timestamps, sorted by (slot, entry, n). From message (slot, n) on, component `entry` is `value`."""
@@ -264,7 +266,8 @@ DELIVERIES = _schema(
     ("acked", pa.bool_()),
 )
 """The export of `--deliveries`, sorted by (host number, incarnation, place). `host`: the name. `wall`: the time of the
-acknowledgement, or 0. A delivery that is not `acked` is known from a later send of the host."""
+acknowledgement, or 0. A delivery that is not `acked` is known from a later send of the host. Each message of a
+pack has a row, with the `n` of the id that applications see."""
 
 RANGES = _schema(
     ("client", _i32),

@@ -2,13 +2,13 @@
 
 -- query message_counts
 -- One row for each kind of message and hour of the day.
-SELECT kind, CAST(floor(first_wall / {{ HOUR }}) AS BIGINT) % 24 AS hour, count(*) AS count
+SELECT kind, CAST(floor(first_wall / {{ HOUR }}) AS BIGINT) % 24 AS hour, {{ total() }} AS count
 FROM {{ ref('counted_messages') }}
 GROUP BY ALL
 
 -- query expired_count if any('deadlines')
 -- One row in all, with the number of messages that hosts skipped as expired.
-SELECT count(*) AS count FROM {{ ref('counted_claims') }} WHERE is_expired
+SELECT {{ total() }} AS count FROM {{ ref('counted_claims') }} WHERE is_expired
 
 -- query move_counts
 -- One row for each client, each pair of stations and each hour, with the number of sessions that a host saw after

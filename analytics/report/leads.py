@@ -76,6 +76,11 @@ def lead(finding: Mapping[str, Any], positions: Positions, names: Names) -> str:
     message, other = (_described(positions.send_info_of(finding, each), finding, names) for each in ("", "other_"))
     if finding["kind"] == "not_sent" and not finding["slot"]:
         message = f"{counted(finding['count'], 'message')} {_when(finding['wall'])}"
+    if finding["kind"] == "fifo_sender" and (finding["slot"], finding["n"]) == (
+        finding["other_slot"],
+        finding["other_n"],
+    ):
+        other = "later ones of that pack"
     is_possible_loss = LEADS[finding["kind"]] == _MISSED and finding["severity"] == UNDECIDED
     return LEADS["unverified" if is_possible_loss else finding["kind"]].format(
         who=f"host {host}" if host else f"station {names.station(finding['station'])}",
@@ -100,7 +105,10 @@ def _described(send: SendInfo | None, finding: Mapping[str, Any], names: Names) 
         what = "change of a subscription"
     else:
         what = _NOUNS.get(send.kind, "log entry")
-    return f"the {what} that {sender} sent {_when(send.wall)}" + (f" (key {send.key})" if send.key else "")
+    sent = f"that {sender} sent {_when(send.wall)}"
+    if send.first_key:
+        return f"messages of the pack {sent} (keys {send.first_key} to {send.key})"
+    return f"the {what} {sent}" + (f" (key {send.key})" if send.key else "")
 
 
 def _when(wall: int) -> str:

@@ -44,10 +44,11 @@ checked AS (
     SELECT client, message FROM {{ ref('subscribed_messages') }} SEMI JOIN {{ ref('subscription_ends') }} USING (client)
     UNION ALL
     SELECT client, message FROM {{ ref('claims') }} SEMI JOIN {{ ref('subscription_ends') }} USING (client) WHERE acked)
-SELECT reason, count(*) AS count
+SELECT reason, {{ total() }} AS count
 FROM (
-    SELECT if(bool_or(c.is_contested), 'subscription_contested', 'subscription_ended') AS reason
-    FROM permitted c
+    SELECT if(bool_or(c.is_contested), 'subscription_contested', 'subscription_ended') AS reason,
+        min(c.message_count) AS message_count
+    FROM {{ with_counts('permitted') }} c
     ANTI JOIN checked k ON k.client = c.client AND k.message = c.message
     LEFT JOIN {{ ref('counted_messages') }} m ON m.message = c.message
     WHERE c.is_new OR m.message IS NOT NULL

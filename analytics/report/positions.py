@@ -72,6 +72,8 @@ class SendInfo:
     addressee: int = 0
     key: str = ""
     """Only a log entry has `kind` and `addressee`, and it has a `key` if a host sent it."""
+    first_key: str = ""
+    """The key of a pack's first message. `key` is that of its last."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,8 +134,15 @@ class Positions:
         host = "" if client is None else self._host(client)
         if place in (MAIL, LIVE):
             return SendInfo(host, slot, row["wall"])
-        key = "" if client is None else key_text((self._names[client], self._clients[client][1], row["number"]))
-        return SendInfo(host, slot, row["wall"], row["kind"], row["addressee"], shown(key, KEY_MAX))
+        first_key = self._key(client, row["number"] - row["message_count"] + 1) if row["message_count"] > 1 else ""
+        return SendInfo(
+            host, slot, row["wall"], row["kind"], row["addressee"], self._key(client, row["number"]), first_key
+        )
+
+    def _key(self, client: int | None, number: int) -> str:
+        return (
+            "" if client is None else shown(key_text((self._names[client], self._clients[client][1], number)), KEY_MAX)
+        )
 
     def _events(self, request: _Request) -> Iterator[LogEvent]:
         rows = self._answers[request]

@@ -13,7 +13,8 @@ WHERE w.what = 'entry' AND w.station IN (0, o.station)
 
 -- query located_senders
 -- One row for each wanted message: who sent it, to whom, and when.
-SELECT w.request, if(x.is_sent, x.client, NULL) AS client, x.number, x.kind, x.addressee, x.sent_at AS wall
+SELECT w.request, if(x.is_sent, x.client, NULL) AS client, x.number, x.kind, x.addressee, x.sent_at AS wall,
+    x.message_count
 FROM {{ ref('wanted') }} w JOIN {{ ref('known_entries') }} x ON x.id = {{ id('w.slot', 'w.n') }}
 WHERE w.what = 'sender'
 

@@ -32,11 +32,12 @@ from roamcast.analytics.report.publish import JSON, TABLES
 from roamcast.analytics.storage.interface import Output
 from roamcast.middleware.model.delivery_log import ENROLLED, EXPIRED
 from roamcast.middleware.model.message_keys import INCARNATION_MASK, key_text
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.rows import PRESENCE_KINDS, REFUSAL_KINDS, TOPIC_KINDS, Kind
 from roamcast.transport.plurals import counted
 
 LINES_MAX = 200
-"""The number of a host's sent, received and pending messages that are listed, each."""
+"""The number of a host's sent, received and pending messages that are listed, each. A pack takes one line."""
 
 CONTROL_ENTRIES = {
     Kind.ENROL: "a host is enrolled",
@@ -122,8 +123,13 @@ class Timelines:
             for row in self._workspace.fetch("message_deliveries")
         )
         pending = [shown(row["name"], NAME_MAX) for row in self._workspace.fetch("message_pending")]
+        first, size = entries[0], entries[0]["message_count"]
+        message = first | {"number": first["number"] - first["behind"], "message_count": 1}
+        title = f"Message {first['slot']}:{first['n'] + first['behind'] * ID_STEP}: {self._described(message)}"
+        if size > 1:
+            title += f"\nIt is message {size - first['behind']} of {size} in the pack {first['slot']}:{first['n']}."
         return _joined(
-            f"Message {entries[0]['slot']}:{entries[0]['n']}: {self._described(entries[0])}",
+            title,
             self._table(events),
             f"Still pending for {natural_list(pending)}." if pending else "Pending for no host.",
             self._findings(self._workspace.fetch("message_findings")),
@@ -142,8 +148,10 @@ class Timelines:
         return _joined(
             f"Host {shown(name, NAME_MAX)}",
             self._table(events),
-            f"Only the last {len(sends)} of its {sends[0]['total']:,} messages are listed." if _is_cut(sends) else "",
-            f"Only the last {len(received)} of the {received[0]['total']:,} messages that it received are listed."
+            f"Only the last {_listed(sends):,} of its {sends[0]['total']:,} messages are listed."
+            if _is_cut(sends)
+            else "",
+            f"Only the last {_listed(received):,} of the {received[0]['total']:,} messages that it received are listed."
             if _is_cut(received)
             else "",
             "\n".join(
@@ -184,6 +192,9 @@ class Timelines:
         batches = (
             pa.record_batch(batch.columns, names) for part in chain([first], parts) for batch in part.iter_batches()
         )
+        if name == "messages" and "message_count" not in names:  # releases up to 0.6.0 did not write it
+            schema = schema.append(count := tables.MESSAGES.field("message_count"))
+            batches = (batch.append_column(count, pa.array([1] * len(batch), count.type)) for batch in batches)
         self._workspace.create(
             f"stored_{name}",
             lambda stored: self._workspace.engine.generate(stored, 1, lambda _: batches, schema),
@@ -244,9 +255,12 @@ class Timelines:
             Kind.UNSUB: f"an unsubscription from {self._names.topic(addressee)}",
             Kind.NOSUB: f"a refused subscription to {self._names.topic(addressee)}",
         } | dict.fromkeys(TOPIC_KINDS, f"a message on {self._names.topic(addressee)}")
+        size, last = entry["message_count"], entry["number"]
         if entry["sender"] is None:
-            return f"{what[kind]}, number {entry['number']} of an unknown host"
-        return f"{what[kind]}, key {shown(key_text((entry['sender'], entry['incarnation'], entry['number'])), KEY_MAX)}"
+            name = f"number {last} of an unknown host"
+        else:
+            name = f"key {shown(key_text((entry['sender'], entry['incarnation'], last)), KEY_MAX)}"
+        return f"a pack of {size} up to {name}, each {what[kind]}" if size > 1 else f"{what[kind]}, {name}"
 
     def _findings(self, rows: Sequence[Row]) -> str:
         lines = [f"  {row['kind']} ({row['severity']}): {shown(self._names.in_text(row['witness']))}" for row in rows]
@@ -276,8 +290,12 @@ def _delivery(row: Row, what: str, description: str = "", subject: str = "") -> 
     return _Event(wall, row["station"], text + description + remark, rank=0 if row["wall"] else 2)
 
 
+def _listed(rows: Sequence[Row]) -> int:
+    return sum(row["message_count"] for row in rows)
+
+
 def _is_cut(rows: Sequence[Row]) -> bool:
-    return bool(rows) and rows[0]["total"] > len(rows)
+    return bool(rows) and rows[0]["total"] > _listed(rows)
 
 
 def _joined(*paragraphs: str) -> str:

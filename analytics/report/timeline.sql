@@ -16,12 +16,19 @@ SELECT m.*, c.name AS sender, c.incarnation,
 FROM {{ ref('stored_messages') }} m LEFT JOIN {{ ref('stored_clients') }} c ON c.client = m.client
 
 -- table chosen_entries
--- One row for each entry of the message that was asked for. It has several if it was resent.
-SELECT x.*
+-- One row for each entry of the message that was asked for. It has several if it was resent. If the entry is a pack,
+-- `behind` is the number of its messages that follow that one.
+WITH asked AS (
+    {% set behind = n // ID_STEP %}
+    SELECT slot, n, client, kind, if(slot = {{ slot }}, number - {{ behind }}, {{ n }}) AS number
+    FROM {{ ref('stored_messages') }} m
+    WHERE (slot = {{ slot }} AND n = {{ n % ID_STEP }} AND message_count > {{ behind }})
+        OR ({{ among('client', clients) }} AND {{ n }} BETWEEN {{ first_number('m') }} AND number
+            AND {{ among('kind', SENT_KINDS) }}))
+SELECT DISTINCT x.*, x.number - asked.number AS behind
 FROM {{ ref('stored_entries') }} x
-SEMI JOIN (SELECT * FROM {{ ref('stored_messages') }} WHERE (slot = {{ slot }} AND n = {{ n }})
-           OR ({{ among('client', clients) }} AND number = {{ n }} AND {{ among('kind', SENT_KINDS) }})) asked
-    ON (x.slot = asked.slot AND x.n = asked.n) OR (x.client = asked.client AND x.number = asked.number
+JOIN asked ON (x.slot = asked.slot AND x.n = asked.n)
+    OR (x.client = asked.client AND asked.number BETWEEN {{ first_number('x') }} AND x.number
         AND {{ among('x.kind', SENT_KINDS) }} AND {{ among('asked.kind', SENT_KINDS) }})
 
 -- table chosen_orders
@@ -115,7 +122,7 @@ SELECT * FROM {{ ref('stored_ended') }} WHERE {{ among('client', clients) }} ORD
 
 -- query host_sends
 -- One row for each of the last messages that the host sent.
-SELECT *, count(*) OVER () AS total FROM {{ ref('stored_entries') }}
+SELECT *, CAST(sum(message_count) OVER () AS BIGINT) AS total FROM {{ ref('stored_entries') }}
 WHERE {{ among('client', clients) }} AND {{ among('kind', SENT_KINDS) }}
 ORDER BY wall DESC, number DESC LIMIT {{ limit }}
 
@@ -144,8 +151,9 @@ its_deliveries AS (
     FROM {{ pairs('its_sessions', 'spool') }} s
     WHERE s.pair_index - shiftright(size(s.spool), 1) <= s.given),
 its_latest AS (
-    SELECT *, count(*) OVER () AS total
+    SELECT *, CAST(sum(coalesce(message_count, 1)) OVER () AS BIGINT) AS total
     FROM its_deliveries ANTI JOIN {{ ref('stored_omissions') }} USING (client, epoch, position)
+    LEFT JOIN (SELECT slot, n, message_count FROM {{ ref('stored_messages') }}) USING (slot, n)
     ORDER BY client DESC, epoch DESC, position DESC LIMIT {{ limit }}),
 its_timed AS (
     SELECT d.client, d.epoch, d.station, d.position, d.position <= d.acked AS is_acked, d.slot, d.n, d.total,
@@ -156,13 +164,13 @@ its_timed AS (
         ON u.client = d.client AND u.epoch = d.epoch AND d.position BETWEEN u.low AND u.high
     LEFT JOIN {{ ref('stored_acks') }} a ON a.client = d.client AND a.epoch = d.epoch AND a.cursor >= d.position
     GROUP BY ALL)
-SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender, x.incarnation
+SELECT t.*, x.kind, x.scope, x.addressee, x.number, x.sender, x.incarnation, coalesce(x.message_count, 1) AS message_count
 FROM its_timed t LEFT JOIN {{ ref('stored_entries') }} x ON x.slot = t.slot AND x.n = t.n
 ORDER BY t.client, t.epoch, t.position
 
 -- query host_pending
 -- One row for each of the oldest messages that are pending for the host.
-SELECT x.*, count(*) OVER () AS total
+SELECT x.*, CAST(sum(x.message_count) OVER () AS BIGINT) AS total
 FROM {{ ref('stored_pending') }} p JOIN {{ ref('stored_entries') }} x USING (slot, n)
 WHERE {{ among('p.client', clients) }}
 ORDER BY x.wall, slot, n LIMIT {{ limit }}

@@ -5,12 +5,13 @@
 -- slot. A topic family has its prefix there. What has no name is written as # and its number.
 
 -- view labelled_entries
--- One row for each log entry, with names in place of numbers.
-SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS message,
+-- One row for each log entry, or for each message of a pack, with names in place of numbers. The logs have only the size
+-- of a whole pack, so its messages get equal shares, which add up to it.
+SELECT x.id, x.behind, concat({{ slot_of('x.message') }}, ':', {{ own_n('x.message') }}) AS message,
     CASE x.kind {% for kind in DELIVERED_KINDS | sort %}WHEN {{ kind }} THEN '{{ kind.name | lower }}' {% endfor %}END
         AS kind,
     coalesce(origin_label.name, concat('#', x.slot)) AS origin, sender_client.name AS sender,
-    if(x.is_sent, x.number, NULL) AS number,
+    if(x.is_sent, x.number - x.behind, NULL) AS number,
     CASE
         WHEN x.kind < {{ Kind.TOPIC }} OR x.kind = {{ Kind.REPORT }} THEN NULL
         WHEN topic_label.name IS NULL THEN concat('#', x.addressee)
@@ -18,10 +19,12 @@ SELECT x.id, concat({{ slot_of('x.message') }}, ':', {{ n_of('x.message') }}) AS
         WHEN x.addressee % {{ FAMILIES_FROM }} = 0 THEN concat(topic_label.name, '*')
         ELSE concat(topic_label.name, coalesce(host_label.name, concat('#', x.addressee % {{ FAMILIES_FROM }})))
     END AS topic,
-    x.size, if(x.scope = {{ TO_HOST }}, coalesce(host_label.name, concat('#', x.addressee)), NULL) AS recipient,
+    CAST(floor((x.size + x.behind) / x.message_count) AS BIGINT) AS size,
+    if(x.scope = {{ TO_HOST }}, coalesce(host_label.name, concat('#', x.addressee)), NULL) AS recipient,
     x.sent_at, if(x.is_sent,
-        concat(sender_client.name, '/', sender_client.incarnation & {{ INCARNATION_MASK }}, '/', x.number), NULL) AS key
-FROM {{ ref('all_entries') }} x
+        concat(sender_client.name, '/', sender_client.incarnation & {{ INCARNATION_MASK }}, '/', x.number - x.behind),
+        NULL) AS key
+FROM {{ unpacked(ref('all_entries')) }} x
 LEFT JOIN {{ ref('clients') }} sender_client ON sender_client.client = x.client
 LEFT JOIN {{ ref('labels') }} origin_label ON origin_label.id = -x.slot
 LEFT JOIN {{ ref('labels') }} topic_label ON topic_label.id = coalesce({{ wildcard_of('x.addressee') }}, x.addressee)
@@ -29,8 +32,8 @@ LEFT JOIN {{ ref('labels') }} host_label ON host_label.id = x.addressee % {{ FAM
 
 -- query warehouse_sizes
 -- One row in all, with the number of rows in each table of the warehouse.
-SELECT (SELECT count(*) FROM {{ ref('counted_messages') }}) AS messages,
-    (SELECT count(*) FROM {{ ref('counted_claims') }}) AS deliveries
+SELECT (SELECT {{ total() }} FROM {{ ref('counted_messages') }}) AS messages,
+    (SELECT {{ total() }} FROM {{ ref('counted_claims') }}) AS deliveries
 
 -- query warehouse_messages if any('order_events')
 -- One row for each message that is new in this night.
@@ -48,7 +51,7 @@ SELECT x.message, x.kind, x.origin, x.sender, x.number, x.topic, x.size, c.name 
     d.is_expired AS expired
     {% if 'offline_us' not in omitted %}, if(d.is_expired, NULL, d.offline) AS offline_us{% endif %}
 FROM {{ ref('counted_claims') }} d
-JOIN {{ ref('labelled_entries') }} x ON x.id = d.id
+JOIN {{ ref('labelled_entries') }} x ON x.id = d.id AND x.behind >= d.later AND x.behind < d.later + d.message_count
 JOIN {{ ref('clients') }} c ON c.client = d.client
 LEFT JOIN {{ ref('labels') }} station_label ON station_label.id = -d.station
 

@@ -7,13 +7,16 @@ from datetime import UTC, datetime, timedelta
 from itertools import accumulate
 from typing import Any
 
-from roamcast.middleware.model.delivery_log import EVENTS, HOST, INTS, ORDER, SENT
+from roamcast.middleware.model.delivery_log import EVENTS, HOST, INTS, ORDER, PACKED, SENT
 from roamcast.middleware.model.message_keys import key_text
 from roamcast.middleware.model.rows import STATION_KINDS, Kind
 from roamcast.transport.segment import Segment
 
 Event = dict[str, Any]
-"""`row`, `wall` and `event`, followed by the event's columns, and by the `key` of a message that a host has sent."""
+"""`row`, `wall` and `event`, followed by the event's columns, and by the `key` of a message that a host has sent.
+
+The `key` of a pack is that of its last message, and follows its `first_key`.
+"""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _KINDS = {kind.value: kind.name for kind in Kind}
@@ -31,11 +34,15 @@ def list_events(segment: Segment, rows: range) -> list[Event]:
     """Return the events at some rows, in order. Kinds of events that this release does not know are left out."""
     events = [event for name in segment.names & EVENTS.keys() for event in _events(segment, name, rows)]
     names = _host_names(segment)
+    counts = {event["row"] - 1: event.get("count", 1) for event in _events(segment, PACKED, range(segment.events))}
     for event in events:
         if event["event"] == SENT and "number" in event:
             event["key"] = key_text((segment.header.id, segment.header.incarnation, event["number"]))
         elif _is_from_host(event) and event["host"] in names:
-            event["key"] = key_text((names[event["host"]], event["incarnation"], event["number"]))
+            sender = names[event["host"]], event["incarnation"]
+            if event["row"] in counts:
+                event["first_key"] = key_text((*sender, event["number"] - counts[event["row"]] + 1))
+            event["key"] = key_text((*sender, event["number"]))
     return sorted(events, key=lambda event: event["row"])
 
 

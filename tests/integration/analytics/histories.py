@@ -1,12 +1,13 @@
-"""One history that exercises most of the audit, because each audit on Spark is slow."""
+"""Two histories that exercise most of the audit, because each audit on Spark is slow."""
 
 from __future__ import annotations
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import BEFORE
+from roamcast.middleware.model.delivery_log import BEFORE, SKIPPED
 from roamcast.middleware.model.rows import Kind
 from tests.unit.analytics.audit_world import A, B, C, resume, swap_positions
 from tests.unit.analytics.live_world import LiveWorld
+from tests.unit.analytics.pack_world import PackWorld
 from tests.unit.analytics.topic_world import DAY, FAMILY, TopicWorld, attach_with_spool
 
 DAYS = ("2027-01-15", "2027-01-16")
@@ -71,3 +72,27 @@ def eventful(restated: bool = False) -> list[Segment]:
     world.change(2, "session", {"host": A, "e": 2}, base=[0, world.vector[2][1], skipped[1]])
     journal = [segment for segment in world.segments(size=1000, journals=(B,)) if not segment.is_station]
     return world.days(2) + journal
+
+
+def with_packs() -> list[Segment]:
+    """Return a day that leaves a pack in backlogs, and one with faults in sequence numbers and in bob's journal."""
+    world = PackWorld()
+    waiting = world.send_pack(C, 9)
+    world.replicate()
+    world.next_day()
+    world.log_expired(A, station=1)
+    world.give(B, waiting, 2)
+    world.attach(B, 1)
+    world.ack(B)
+    world.rewrite(B, waiting, 2, 3, 5, 4, 7, 8, 9)
+    expiring = world.send_pack(C, 3, to=B)
+    world.replicate()
+    for station in world.logs:
+        world.log_expiry(expiring, station=station, expires=world.now)
+    world.ack(B)
+    world.journal[B].append([world.now, SKIPPED, list(expiring)])
+    for skipped in (-2, 3):
+        world.number[C] += skipped
+        world.send_pack(C, 4, to=C)
+    world.replicate()
+    return world.days(2, journals=(B,))

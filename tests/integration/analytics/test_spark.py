@@ -39,7 +39,7 @@ from roamcast.analytics.report.summary import summary
 from roamcast.analytics.storage.locations import UnsupportedLocation
 from roamcast.analytics.storage.outputs import open_output
 from roamcast.analytics.warehouse.partitions import Columns, define_labels
-from tests.integration.analytics.histories import DAYS, eventful
+from tests.integration.analytics.histories import DAYS, eventful, with_packs
 from tests.integration.analytics.jvm import FAST_JAVA
 from tests.unit.analytics.audit_world import story
 from tests.unit.analytics.auditing import engine, run_night
@@ -84,6 +84,26 @@ def test_an_eventful_night_has_the_same_report_state_and_tables(
     assert sorted(path.name for path in folder.iterdir()) == [part_name(index) for index in range(3)]
     assert pq.read_table(folder) == orders
     assert spark.session.read.parquet(str(folder)).count() == len(orders)
+
+
+@pytest.mark.long
+def test_a_night_with_packs_has_the_same_report_state_and_tables(spark: SparkEngine) -> None:
+    segments = with_packs()
+    state = run_night(segments, DAYS[0], CarriedState()).state
+    one, other = (run_night(segments, DAYS[1], state, engine=each) for each in (spark, engine()))
+    assert one.report.findings.to_pylist() == other.report.findings.to_pylist()
+    kinds = set(one.report.findings.column("kind").to_pylist())
+    assert kinds >= {"claim_not_given", "duplicate", "fifo_sender", "sent_twice", "send_lost", "discarded"}
+    assert one.state.text() == other.state.text()
+    assert json.dumps(summary(one, about())) == json.dumps(summary(other, about()))
+    for name in ("messages", "deliveries"):
+        assert one.report.table(name).to_pylist() == other.report.table(name).to_pylist(), name
+    for night in (one, other):
+        define_labels(night.report, Names.of(night.report, TOPICS))
+        night.report.workspace.enter(Columns())
+    for name in ("warehouse_messages", "warehouse_deliveries", "warehouse_discards"):
+        rows, expected = (sorted(night.report.workspace.fetch(name), key=repr) for night in (one, other))
+        assert rows == expected and rows, name
 
 
 @pytest.mark.quick

@@ -31,6 +31,8 @@ class Row(NamedTuple):
     entry: Entry
     acknowledged_at: int
     is_expired: bool
+    behind: int
+    """As in `Receipt`."""
 
 
 class Objection(NamedTuple):
@@ -65,13 +67,19 @@ class Result:
         report = night.report
         with closing(report.workspace):
             clients = report.roster.clients
-            claims = report.workspace.rows("SELECT client, id, wall, is_expired FROM ${counted_claims}")
+            claims = report.workspace.rows(
+                "SELECT client, id, wall, is_expired, later, message_count FROM ${counted_claims}"
+            )
             unchecked = sum(row["unchecked"] for row in report.workspace.fetch("unchecked_counts"))
             inferred = Counter({row["reason"]: row["count"] for row in report.workspace.fetch("inferred_counts")})
             findings = report.findings.to_pylist()
         for row in findings:
             row["number"] = clients[row["client"]][0] if row["host"] else 0
-        rows = [Row(clients[client], split_id(entry), *more) for client, entry, *more in map(dict.values, claims)]
+        rows = [
+            Row(clients[client], split_id(entry), wall, is_expired, behind)
+            for client, entry, wall, is_expired, later, count in map(dict.values, claims)
+            for behind in range(later, later + count)
+        ]
         has_gap = any(doubt.affects_day and not doubt.host for doubt in report.doubts)
         stored = CarriedState.parsed(night.state.files().__getitem__)
         return cls(night.state.day, report.verdict, findings, rows, inferred, stored, has_gap, unchecked)

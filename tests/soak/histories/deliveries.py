@@ -68,8 +68,8 @@ def _due(truth: Truth, receipt: Receipt, reported_at: int) -> int:
     return min(reported_at, truth.lost[session.station]) if is_hidden else reported_at
 
 
-def _key(truth: Truth, delivery: Row | Receipt) -> tuple[Client, Entry]:
-    return delivery.client, truth.message(delivery.entry)
+def _key(truth: Truth, delivery: Row | Receipt) -> tuple[Client, Entry, int]:
+    return delivery.client, truth.message(delivery.entry), delivery.behind
 
 
 def _surplus(truth: Truth, rows: Iterable[Row], others: Iterable[Row | Receipt]) -> Iterator[Row]:

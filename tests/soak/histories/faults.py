@@ -16,6 +16,7 @@ from roamcast.middleware.custody.arrival import Arrival
 from roamcast.middleware.delivery.downlink import Downlink, Entries
 from roamcast.middleware.model.effects import Deliver
 from roamcast.middleware.model.host_frames import Msg
+from roamcast.middleware.model.packs import unpack
 from roamcast.middleware.model.rows import TOPIC_KINDS, Item, Kind, Row, entry, raised
 from roamcast.middleware.model.writes import PutRow
 from roamcast.middleware.simulator.engine.items import decode_item
@@ -243,7 +244,8 @@ class Fault:
         return None
 
     def _precedes(self, *items: Any) -> bool:
-        cause, effect = (self._run.checker.by_label.get(item.body.partition(b" ")[0].decode()) for item in items)
+        bodies = (unpack(item.body, item.count)[0] if item.count > 1 and item.body else item.body for item in items)
+        cause, effect = (self._run.checker.by_label.get(body.partition(b" ")[0].decode()) for body in bodies)
         return bool(cause and effect) and effect.past.get(cause.sender, 0) >= cause.index
 
     # ---- the result ----
@@ -254,8 +256,8 @@ class Fault:
             return self._skipped if _was_never_received(truth, self._skipped) else None
         acknowledged = [each for each in truth.receipts if each.is_acknowledged]
         if self._kind.startswith("repeat"):
-            first = {(each.client, each.entry): each for each in reversed(acknowledged)}
-            again = (each for each in acknowledged if first[each.client, each.entry] is not each)
+            first = {(each.client, each.entry, each.behind): each for each in reversed(acknowledged)}
+            again = (each for each in acknowledged if first[each.client, each.entry, each.behind] is not each)
             return next((Harm(self._kind, each.client, each.entry, each.place) for each in again), None)
         numbers = {host.name: host.number for host in self._run.hosts}
         for host, cause, effect in self._swapped:

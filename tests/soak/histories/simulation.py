@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from roamcast.middleware.mobile_host.effects import Delivered, Discontinuity, SubscriptionEnded
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.rows import PRESENCE_KINDS
 from roamcast.middleware.model.settings import MS, SECOND
 from roamcast.middleware.simulator.engine.randomness import stream
@@ -76,6 +77,8 @@ class Receipt:
     place: Place
     time: int
     is_acknowledged: bool = False
+    behind: int = 0
+    """The number of later messages in its pack."""
 
 
 @dataclass
@@ -101,7 +104,8 @@ class RecordingHost(LiveHost):
         label = super()._consume(event)
         client = self.number, self.core.session.incarnation
         if isinstance(event, Delivered) and not event.retained and event.kind not in PRESENCE_KINDS:
-            receipt = Receipt(client, event.id, label, event.place, self._world.now)
+            behind, n = divmod(event.id[1], ID_STEP)
+            receipt = Receipt(client, (event.id[0], n), label, event.place, self._world.now, behind=behind)
             self._applications.receipts.append(receipt)
             self._unacknowledged[event.token] = receipt
         elif isinstance(event, Discontinuity | SubscriptionEnded):

@@ -20,6 +20,7 @@ from roamcast.transport.segment.keys import KeysFile, StationKeys, keys_text, re
 from roamcast.transport.segment.reader import read_header
 from roamcast.transport.segment.rows import completed
 from tests.unit.analytics.audit_world import C, story
+from tests.unit.analytics.pack_world import PackWorld
 from tests.unit.analytics.segment_files import encode, write
 
 pytestmark = pytest.mark.full
@@ -158,6 +159,16 @@ def test_a_segment_is_shown_row_by_row(tmp_path: Path, capsys: pytest.CaptureFix
     title, _, member, order = capsys.readouterr().out.splitlines()
     assert title.startswith("segment 1 of station s1 (slot 1) in group g: ")
     assert member.split()[:5] == ["1", "2027-01-15", "12:00:02.000000", "member", "host=ann"] and "kind=ENROL" in order
+
+
+def test_a_pack_is_shown_with_its_first_and_last_key(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    world = PackWorld()
+    world.send_pack(C, 5)
+    row = len(world.logs[1]) - 2
+    for _ in range(row + 4):  # so that the first half of the log has the pack
+        world.ack(C)
+    assert main(["logs", "show", str(write(world, tmp_path)[0]), "--rows", str(row)]) == 0
+    assert capsys.readouterr().out.endswith(" first_key=cid/12/1 key=cid/12/5\n")
 
 
 def test_showing_a_bad_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
