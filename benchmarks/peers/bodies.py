@@ -8,9 +8,9 @@ BODY_BYTES = 128
 FAULTS = ("lost", "doubled", "disordered", "foreign")
 
 
-def numbered(first: int, count: int) -> list[bytes]:
-    """Return `count` distinct bodies, with numbers from `first` on."""
-    return [str(number).encode().ljust(BODY_BYTES, b".") for number in range(first, first + count)]
+def numbered(first: int, count: int, size: int = BODY_BYTES) -> list[bytes]:
+    """Return `count` distinct bodies of `size` bytes, with numbers from `first` on."""
+    return [str(number).encode().ljust(size, b".") for number in range(first, first + count)]
 
 
 def faults(sent: Sequence[bytes], received: Iterable[bytes]) -> dict[str, int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from benchmarks.peers.bodies import BODY_BYTES
 from roamcast.middleware.model.settings import SECOND, Settings
 
 SYSTEMS = {
@@ -68,6 +69,11 @@ class Case:
     """The time for which a backlog waits after its last message."""
     rate_steps: tuple[int, ...] = ()
     """If not empty, a round tries these rates in turn to find a fleet's capacity."""
+    batch: int = 100
+    """Messages per batch call in Roamcast, and per acknowledgement in JetStream."""
+    window: int = 500
+    """Messages that a sender may have sent without the server's confirmation."""
+    body_bytes: int = BODY_BYTES
 
 
 def _entrants(*systems: str, servers: int = 1) -> tuple[Entrant, ...]:
@@ -79,6 +85,11 @@ def _fleet(hosts: int, rate: int, *peers: str) -> Case:
     return Case(
         title, "fleet", _entrants("batched", *peers), max(hosts, FLEET_S * rate), rounds=3, rate=rate, hosts=hosts
     )
+
+
+def _replicated(title: str, messages: int, batch: int = 100, body_bytes: int = BODY_BYTES) -> Case:
+    entrants = _entrants("batched", "jetstream", servers=3)
+    return Case(title, "stream", entrants, messages, rounds=3, replicated=True, batch=batch, body_bytes=body_bytes)
 
 
 STORED_AFTER_S = (Settings().spool_grace + 2 * Settings().collect_interval) / SECOND + 1
@@ -130,11 +141,14 @@ CASES = {
     "replicated": Case(
         "Three servers, pipelined",
         "stream",
-        _entrants("batched", "plain", "jetstream", "unsynced", servers=3),
-        5_000,
-        rounds=3,
+        _entrants(*ROAMCAST, "jetstream", "unsynced", servers=3),
+        40_000,
         replicated=True,
+        batch=250,
+        window=1_000,
     ),
+    "replicated-short": _replicated("Three servers, calls of 20", 20_000, batch=20),
+    "replicated-large": _replicated("Three servers, bodies of 3,000 bytes", 10_000, body_bytes=3_000),
     "replicated-round-trip": Case(
         "Three servers, round trip",
         "round trip",

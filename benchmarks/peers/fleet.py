@@ -41,8 +41,8 @@ def main(fleet: Fleet) -> None:
         gc.freeze()  # a full collection over thousands of clients would count as the server's latency
         return {}
 
-    def prepare(first: int, count: int) -> Json:
-        bodies[:] = numbered(first, count)
+    def prepare(first: int, count: int, size: int) -> Json:
+        bodies[:] = numbered(first, count, size)
         return {}
 
     def send_in_turn(to: str, start: int, stop: int, step: int, rate: float) -> Json:

@@ -16,10 +16,6 @@ from benchmarks.rig.child import Json, serve
 from benchmarks.rig.figures import latency_figures
 
 TOPIC = "news"
-WINDOW = 500
-"""Messages that a sender may have sent without the server's confirmation."""
-BATCH = 100
-"""Messages per batch call in Roamcast, and per acknowledgement in JetStream."""
 TIMEOUT_S = 30.0
 """The silence after which a durable message counts as lost."""
 LIVE_DEADLINE_S = 0.5
@@ -39,6 +35,9 @@ class Setup:
     subscribes: bool
     """Whether the client receives `TOPIC` instead of the messages to its name."""
     live: bool
+    batch: int
+    window: int
+    """As in `Case`."""
 
     @property
     def timeout_s(self) -> float:
@@ -51,7 +50,7 @@ class Load(ABC):
 
     @abstractmethod
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
-        """Send to a name or to `TOPIC` as fast as `WINDOW` allows, and wait until the server has confirmed all."""
+        """Send to a name or to `TOPIC` as fast as the window allows, and wait until the server has confirmed all."""
 
     @abstractmethod
     def offer(self, to: str, bodies: Sequence[bytes], rate: float) -> None:
@@ -124,9 +123,9 @@ class Commands:
         self._bodies: list[bytes] = []
         self._received: list[bytes] | None = None
 
-    def prepare(self, first: int, count: int) -> Json:
+    def prepare(self, first: int, count: int, size: int) -> Json:
         """Build the bodies of the next round."""
-        self._bodies = numbered(first, count)
+        self._bodies = numbered(first, count, size)
         self._received = None
         return {}
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.mqtt import MqttClient
-from benchmarks.peers.load import TIMEOUT_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
+from benchmarks.peers.load import TIMEOUT_S, TOPIC, ClientLoad, Setup, main, paced
 from roamcast.mss_station.testing.waiting import poll
 
 POLL_S = 0.001
@@ -19,7 +19,7 @@ class MqttLoad(ClientLoad):
 
     def __init__(self, setup: Setup) -> None:
         self._setup = setup
-        self._window = threading.Semaphore(WINDOW)
+        self._window = threading.Semaphore(setup.window)
         self._client = MqttClient(
             Path(setup.workdir),
             setup.name,

@@ -1,7 +1,7 @@
 """A client process with nats-py: JetStream, or core NATS for live messages.
 
 Senders use `publish_async`. Receivers are durable push consumers with a callback, which costs nats-py less than `fetch`
-or `next_msg`. They acknowledge cumulatively, once per `BATCH` messages.
+or `next_msg`. They acknowledge cumulatively, once per batch.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 from nats.aio.client import Client as Nats
 from nats.aio.msg import Msg
 
-from benchmarks.peers.load import BATCH, TIMEOUT_S, TOPIC, WINDOW, Load, Setup, main, schedule
+from benchmarks.peers.load import TIMEOUT_S, TOPIC, Load, Setup, main, schedule
 from benchmarks.peers.streams import delivery_subject
 from benchmarks.servers.nats_api import connect
 from tests.support.loopback import tls_context
@@ -39,7 +39,7 @@ class Connection:
     async def connect(self) -> None:
         setup = self._setup
         self._nats = await connect(int(setup.server), tls_context(Path(setup.workdir)))
-        self._jetstream = self._nats.jetstream(publish_async_max_pending=WINDOW)
+        self._jetstream = self._nats.jetstream(publish_async_max_pending=setup.window)
         live_subject = TOPIC if setup.subscribes else self._name
         await self._nats.subscribe(live_subject if setup.live else delivery_subject(self._name), cb=self._on_message)
         await self._nats.flush()
@@ -63,7 +63,7 @@ class Connection:
         if self._react is not None:
             await self._react(body)
         self._unacknowledged = message
-        if len(self._received) % BATCH == 0:
+        if len(self._received) % self._setup.batch == 0:
             await self._acknowledge()
         if body == self._last:
             self._complete.set()

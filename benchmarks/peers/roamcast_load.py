@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.clients.roamcast import RoamcastClient, body_of
-from benchmarks.peers.load import BATCH, LIVE_DEADLINE_S, TIMEOUT_S, TOPIC, WINDOW, ClientLoad, Setup, main, paced
+from benchmarks.peers.load import LIVE_DEADLINE_S, TIMEOUT_S, TOPIC, ClientLoad, Setup, main, paced
 from roamcast.mh_agent import Agent, Event, Receipt, Subscription
 
 
@@ -43,8 +43,8 @@ class RoamcastLoad(ClientLoad):
 
     def send(self, to: str, bodies: Sequence[bytes]) -> None:
         agent = self._agent
-        size = BATCH if self._batched else 1
-        window: deque[Receipt] = deque(maxlen=WINDOW // size)
+        size = self._setup.batch if self._batched else 1
+        window: deque[Receipt] = deque(maxlen=self._setup.window // size)
         for start in range(0, len(bodies), size):
             if len(window) == window.maxlen and window[0].state == "pending":
                 _wait_answered(window[0])
@@ -75,7 +75,7 @@ class RoamcastLoad(ClientLoad):
 
     def _next_events(self, agent: Agent) -> Sequence[Event]:
         if self._batched:
-            return agent.receive_many(BATCH, self._setup.timeout_s)
+            return agent.receive_many(self._setup.batch, self._setup.timeout_s)
         event = agent.receive(self._setup.timeout_s)
         return () if event is None else (event,)
 

@@ -15,7 +15,7 @@ from tests.support.cpu import resident_kib
 
 def prepare(deployment: Deployment, case: Case, first: int, count: int) -> None:
     """Build a round's `count` messages per sender, with numbers from `first` on. A backlog is sent at once."""
-    ask_all(deployment.senders + deployment.receivers, "prepare", first=first, count=count)
+    ask_all(deployment.senders + deployment.receivers, "prepare", first=first, count=count, size=case.body_bytes)
     if case.kind == "drain":
         (sender,), (receiver,) = deployment.senders, deployment.receivers
         receiver.ask("suspend")

@@ -7,7 +7,6 @@ from dataclasses import replace
 from benchmarks.peers import rounds
 from benchmarks.peers.bodies import total
 from benchmarks.peers.cases import FLEET_S, Case
-from benchmarks.peers.load import WINDOW
 from benchmarks.peers.servers import Deployment
 from benchmarks.peers.targets import OFFERED_SHARE_MIN
 from benchmarks.rig.child import Json
@@ -40,8 +39,8 @@ class Series:
         """
         figures = self._run(count or max(1, self._count // WARM_UP_DIVISOR))
         if self._case.kind == "stream":
-            windows = int(ROUND_S * figures["rate"] / self._case.pairs / WINDOW)
-            self._count = min(self._count, max(2, windows) * WINDOW)
+            windows = int(ROUND_S * figures["rate"] / self._case.pairs / self._case.window)
+            self._count = min(self._count, max(2, windows) * self._case.window)
 
     def prepare(self) -> None:
         """Prepare the next round ahead of `measure`, so that the backlogs of all entrants age together."""

@@ -87,7 +87,16 @@ def deploy(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, nats_p
 
     def start(role: Role) -> Child:
         address = servers.addresses[role.server]
-        setup = Setup(entrant.system, str(workdir), address, role.name, role.subscribes, case.kind == "live")
+        setup = Setup(
+            entrant.system,
+            str(workdir),
+            address,
+            role.name,
+            role.subscribes,
+            case.kind == "live",
+            case.batch,
+            case.window,
+        )
         child = Child(role.name, workdir, f"peers.{servers.load_module}", json.dumps(asdict(setup)))
         return stack.enter_context(closing(child))
 

@@ -39,6 +39,15 @@ TARGETS = (
     Target("Pipelined, batched: rate / JetStream", "pipelined", "rate", _BATCHED, _SYNCED, "at least", 3),
     Target("Pipelined, batched: server CPU / JetStream", "pipelined", "server_us", _BATCHED, _SYNCED, "at most", 0.6),
     Target("Pipelined, batched: client CPU / nats-py", "pipelined", "clients_us", _BATCHED, _SYNCED, "at most", 1),
+    Target(
+        "Three servers, batched: rate / JetStream",
+        "replicated",
+        "rate",
+        Entrant("batched", 3),
+        Entrant("jetstream", 3),
+        "at least",
+        2,
+    ),
     Target("Ten pairs, one by one: rate / JetStream", "pairs", "rate", _PLAIN, _SYNCED, "at least", 1.2),
     Target("Topic, batched: rate / JetStream", "topic", "rate", _BATCHED, _SYNCED, "at least", 1.5),
     Target(

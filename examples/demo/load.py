@@ -15,6 +15,7 @@ class Load:
         self.stations = command["stations"]
         self.kept: list[str] = command.get("kept", [])
         self._answered = command.get("answered", 0)
+        self._batched = command.get("batched", 0)
         self._rng = rng
         self._rate = command["rate"]
         self._direct = command["direct"]
@@ -48,6 +49,10 @@ class Load:
         if draw < self._direct + self._on_topics:
             return "publish", self._rng.choice(self._topics)
         return "send", None
+
+    def draw_count(self) -> int:
+        """Return the number of messages in the next call."""
+        return self._rng.randint(2, 6) if self._batched and self._rng.random() < self._batched else 1
 
     def draw_answer(self) -> str | None:
         """Return how to answer a message of another host: "reply", "broadcast", or None for not at all."""

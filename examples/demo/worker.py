@@ -13,7 +13,8 @@ answered by one line on stdout. At the end of stdin the process closes all agent
                 `roam_s` (0: never), move to one of `stations` (null: any that the agent knows). About every
                 `toggle_s`, subscribe to one of `toggled` or unsubscribe from it. Subscribe to the topics `kept`,
                 also after their subscriptions have ended. Answer the fraction `answered` of the other hosts' messages
-                with a reply or a broadcast. The topic fields and `answered` are optional.
+                with a reply or a broadcast. Make the fraction `batched` of the calls with several messages. The topic
+                fields, `answered` and `batched` are optional.
     quiet       Cancel `load`.
     move        Call `Agent.move` for each of `stations`, without waiting in between.
     read        Stop (`enabled` false) or resume calling `Agent.receive`.
@@ -202,9 +203,10 @@ class Host(threading.Thread):
             case "toggle" if target is not None:
                 self._set_subscribed(agent, target, target not in self._subscribed)
             case "publish":
-                self._send(agent, None, BODY_BYTES, target or "", self._rng.random() < RETAINED_FRACTION)
+                retain = self._rng.random() < RETAINED_FRACTION
+                self._send(agent, None, BODY_BYTES, target or "", retain, count=1 if retain else load.draw_count())
             case _:
-                self._send(agent, target, BODY_BYTES)
+                self._send(agent, target, BODY_BYTES, count=load.draw_count())
 
     def _execute(self, agent: Agent, command: Json) -> None:
         match command["do"]:
@@ -247,24 +249,30 @@ class Host(threading.Thread):
         retain: bool = False,
         *,
         re: Message | None = None,
+        count: int = 1,
     ) -> bool:
-        """Send one message, as a reply to `re` if that is given. Return False if the outbox is full."""
-        self._sent += 1
-        uid = f"{self.host}.{self._tag}.{self._sent}"
-        body = pack(uid, size)
+        """Send `count` messages in one call, or one reply to `re`. Return False if the outbox is full."""
+        uids = [f"{self.host}.{self._tag}.{self._sent + index}" for index in range(1, count + 1)]
+        self._sent += count
+        body, *more = bodies = [pack(uid, size) for uid in uids]
         audience = {"to": to, "topic": topic, "retain": retain} if topic else {"to": to}
-        self._log.write("call", self.host, uid=uid, **audience)
+        for uid in uids:
+            self._log.write("call", self.host, uid=uid, **audience)
         try:
-            if to is None:
-                receipt = agent.broadcast(body, topic or None, retain)
+            if more:
+                receipts = agent.broadcast_many(bodies, topic or None) if to is None else agent.send_many(to, bodies)
+            elif to is None:
+                receipts = [agent.broadcast(body, topic or None, retain)]
             else:
-                receipt = agent.send(to, body) if re is None else agent.reply(re, body)
+                receipts = [agent.send(to, body) if re is None else agent.reply(re, body)]
         except OutboxFull:
-            self._log.write("failed", self.host, uid=uid)
+            for uid in uids:
+                self._log.write("failed", self.host, uid=uid)
             return False
-        self._log.write("sent", self.host, uid=uid, key=receipt.key, **audience)
-        self._last_sent = uid
-        self._pending.append((uid, receipt))
+        for uid, receipt in zip(uids, receipts, strict=True):
+            self._log.write("sent", self.host, uid=uid, key=receipt.key, **audience)
+            self._pending.append((uid, receipt))
+        self._last_sent = uids[-1]
         return True
 
     def _set_subscribed(self, agent: Agent, topic: str, subscribed: bool) -> None:

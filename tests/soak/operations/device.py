@@ -52,12 +52,14 @@ class Device:
             if self._history.sent[number].state == "pending":
                 self._history.sent[number].state = "abandoned"
 
-    def send(self, to: str | None = None, topic: str | None = None, ttl: float | None = None) -> None:
-        number, sent = len(self._history.sent), Sent(self.name, Span(self._history.now()), to, topic)
+    def send(self, to: str | None = None, topic: str | None = None, ttl: float | None = None, count: int = 1) -> None:
+        first, now = len(self._history.sent), self._history.now()
+        numbers = range(first, first + count)
         with suppress(AgentEnded, OutboxFull):
-            send = self.agent.send if to else self.agent.publish
-            self._receipts[number] = send(to or topic, str(number), ttl=ttl)
-            self._history.sent.append(sent)
+            agent, bodies = self.agent, map(str, numbers)
+            receipts = agent.send_many(to, bodies, ttl=ttl) if to else agent.broadcast_many(bodies, topic, ttl=ttl)
+            self._receipts.update(zip(numbers, receipts, strict=True))
+            self._history.sent += [Sent(self.name, Span(now), to, topic) for _ in numbers]
 
     def subscribe(self, topic: str) -> None:
         self._asked_at[topic] = self._history.now()

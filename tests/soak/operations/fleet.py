@@ -76,10 +76,11 @@ class Fleet:
     def _talk(self) -> None:
         rng, phones = self._rng, self.phones
         backend, phone = self._devices[rng.choice(BACKENDS)], self._devices[rng.choice(phones)]
-        backend.send(to=rng.choice(phones))
+        count = 3 if len(self._history.sent) % 4 == 0 else 1  # packs among single messages
+        backend.send(to=rng.choice(phones), count=count)
         phone.send(to=backend.name)
         if rng.random() < 0.5:
-            backend.send(topic=rng.choice(list(self._history.receivers)))
+            backend.send(topic=rng.choice(list(self._history.receivers)), count=count)
         if rng.random() < 0.05:
             phone.send(to=rng.choice([name for name in phones if name != phone.name]))  # which the profile forbids
         if rng.random() < 0.1 and not phone.is_asleep and phone.name not in self._visitors:

@@ -108,6 +108,7 @@ class Fleet:
             on_topics=plan.on_topic,
             toggled=[TOPIC],
             toggle_s=plan.roam_s,
+            batched=0.1,
             stations=None,
             roam_s=plan.roam_s,
         )

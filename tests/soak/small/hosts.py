@@ -18,6 +18,7 @@ AGENT_SETTINGS = {"ping_active": 1_000_000, "backoff_max": 1_000_000, "ack_delay
 LOAD = {
     "duration_s": 1e9,
     "rate": 4,
+    "batched": 0.15,
     "to": NAMES,
     "direct": 0.35,
     "topics": TOPICS,
