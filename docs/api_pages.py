@@ -118,6 +118,7 @@ def admin_page() -> Iterator[str]:
     yield "## Enrolment"
     yield from describe(f"{STATION}.admin.hosts.Hosts")
     yield from each(STATION, "Host Enrolment NewHost read_host_list BatchResult Refreshed Waiting Removal ErasedHosts")
+    yield from each(STATION, "AgentVersion")
     yield from each(STATION, "HostStatus WaitingMessage")
     yield "## Host groups and topics"
     yield from describe(f"{STATION}.admin.groups.Groups")

@@ -30,6 +30,7 @@ from roamcast.mss_station.system.supported import check_posix
 from roamcast.transport.errors import KeyFileError
 
 if TYPE_CHECKING:
+    from roamcast.mss_station.admin.agent_versions import AgentVersion
     from roamcast.mss_station.admin.api import Admin, Status
     from roamcast.mss_station.admin.batch import BatchResult, NewHost
     from roamcast.mss_station.admin.configuration import PastWrite
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from roamcast.mss_station.system.control import ControlError, NotRunning
 else:
     _NAMES = {
+        "admin.agent_versions": ("AgentVersion",),
         "admin.api": ("Admin", "Status"),
         "admin.batch": ("BatchResult", "NewHost"),
         "admin.configuration": ("PastWrite",),
@@ -78,6 +80,7 @@ else:
 
 __all__ = [
     "Admin",
+    "AgentVersion",
     "BatchResult",
     "Change",
     "ConfigEntry",

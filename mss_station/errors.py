@@ -29,7 +29,7 @@ class UnknownHosts(NotFound):
 
 
 class HostsShutOut(UsageError):
-    """A change of `login-exempt` would shut out hosts, and was not confirmed. Nothing has changed."""
+    """A change of `login-exempt` or `lowest-agent-version` would shut out hosts, and was not confirmed or made."""
 
     def __init__(self, text: str, names: Sequence[str] = ()) -> None:
         super().__init__(text)

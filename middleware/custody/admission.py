@@ -29,9 +29,9 @@ from roamcast.middleware.custody.takeovers import Takeovers
 from roamcast.middleware.live.service import check_extensions
 from roamcast.middleware.model.clock_state import COMPARING_CLOCKS
 from roamcast.middleware.model.effects import Channel, Reject
-from roamcast.middleware.model.host_frames import RELEASES, Ask, Hello, Move, NoSession, Reset, Seen, Stale, Wait
+from roamcast.middleware.model.host_frames import Ask, Hello, Move, NoSession, Reset, Seen, Stale, Wait
 from roamcast.middleware.model.rows import HostId, Kind, Vector, enrolling_slot, entry, merged
-from roamcast.middleware.model.settings import SECOND
+from roamcast.middleware.model.settings import RELEASES, SECOND
 from roamcast.middleware.model.station_frames import HandoffNack, HandoffReq, SpoolPart, State
 from roamcast.middleware.state.backpressure import Backpressure
 from roamcast.middleware.state.station import StationState

@@ -115,4 +115,5 @@ class ProgressPublisher:
             ephemeral=record.ephemeral,
             stage=stage,
             ended=ended,
+            minor_version=(record.minor_version or state.minor_version) if is_new_session else 0,
         )

@@ -150,7 +150,7 @@ class Sessions:
         record.stream = record.stream.for_next_session(opening.base, station.vector(), at)
         record.last_epoch, record.session_epoch = hello.last_epoch, hello.epoch
         record.tokens = hello.token is not None or self.may_grant_token(record)
-        record.ephemeral = hello.ephemeral
+        record.ephemeral, record.minor_version = hello.ephemeral, hello.version[1]
         record.gap, record.former = opening.gap, opening.former
         record.lossy = self._losses(record.host_id.number)
         record.legacy = None
@@ -368,6 +368,7 @@ class Sessions:
             ephemeral=record.ephemeral,
             welcomed_at=record.stream.past if is_guessed or state.contenders else (),
             is_guessed=is_guessed,
+            minor_version=record.minor_version,
         )
         is_bound, has_sent = station.is_current(record.host_id), record.host_id in station.registry.delivered
         return join_payload(state, binding, is_bound=is_bound, has_sent=has_sent)

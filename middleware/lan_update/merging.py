@@ -36,6 +36,7 @@ class PacketMerger:
         freshness: Freshness,
         settings: LanSettings,
         verify: Verify,
+        is_permanent: Callable[[str], bool],
     ) -> None:
         self.dropped: dict[str, int] = {}
         """The number of rejected entries, by reason code."""
@@ -44,6 +45,7 @@ class PacketMerger:
         self._freshness = freshness
         self._settings = settings
         self._verify = verify
+        self._is_permanent = is_permanent
 
     # ---- entries ----
 
@@ -197,7 +199,7 @@ class PacketMerger:
             if trusted:
                 replica.settled_since(entry)  # records the holders for `_was_purged`
                 replica.drop(entry.key)
-        elif not freshness.stale or replica.role(entry.key, entry.value) is not None:
+        elif not freshness.stale or replica.role(entry.key, entry.value) is not None or self._is_permanent(entry.key):
             self._sessions.enqueue(session, entry.key)
         elif trusted and freshness.lacks_proof(entry):
             replica.set_aside(entry)

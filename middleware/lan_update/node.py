@@ -60,6 +60,7 @@ class LanNode:
         sign: signs this node's entries.
         verify: checks the signatures of received entries.
         stands_alone: recognises the keys whose entries mean the same whatever other entries are missing.
+        is_permanent: recognises the other keys than those of members that are never deleted.
     """
 
     def __init__(
@@ -72,6 +73,7 @@ class LanNode:
         sign: Sign,
         verify: Verify,
         stands_alone: Callable[[str], bool] = lambda key: False,
+        is_permanent: Callable[[str], bool] = lambda key: False,
     ) -> None:
         self._own = own
         self._boot = boot
@@ -81,7 +83,7 @@ class LanNode:
         self._sessions = Sessions(self._replica, settings, boot)
         self._freshness = Freshness(self._replica, self._sessions, settings)
         self._clock = ClockGuard(self._replica, self._sessions, settings)
-        self._merger = PacketMerger(self._replica, self._sessions, self._freshness, settings, verify)
+        self._merger = PacketMerger(self._replica, self._sessions, self._freshness, settings, verify, is_permanent)
         self.catch_up = CatchUp(self._replica, self._sessions, self._freshness, settings, boot, stands_alone)
         self.inquiries = Inquiries(self._replica, self.catch_up, self._freshness)
         self._sweep: deque[str] = deque()

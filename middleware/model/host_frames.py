@@ -26,9 +26,6 @@ PROTOCOL_VERSION = (1, 8)
 PACKS_VERSION = (1, 8)
 """The version from which an agent reads packs (`model.packs`)."""
 
-RELEASES: Final = {(1, 7): "0.6.0", PACKS_VERSION: "0.7.0"}
-"""The versions that a group can require, in ascending order, each with the release that operators know it by."""
-
 PROBE_VERSION = (1, 1)
 """The version in the HELLO with epoch 0 by which a bridge checks its group (`mh_agent/probe.py`). A station answers it
 although the version is too low for a session, because a bridge takes a refusal for "undecided" and carries on."""

@@ -197,6 +197,8 @@ class HostState:
     """The last few incarnations that have given one number to two messages (`custody.reuse`)."""
     clash: int = 0
     """The cause of a gap for two messages to this host that have one key; 0 for none (`custody.reuse`)."""
+    minor_version: int = 0
+    """The agent's minor version of the host link in the session `epoch`, or the last known one; 0 if there is none."""
 
     def __post_init__(self) -> None:
         if not self.joined_at:
@@ -260,6 +262,8 @@ class HostProgress(NamedTuple):
     """A packed `Contact`. Without one, an `epoch` implies that the host is attached."""
     reported: Vector = ()
     """Raises `HostState.reported`. Such an update has no other fields."""
+    minor_version: int = 0
+    """With a new `epoch`, and in a JOIN entry: sets `HostState.minor_version`."""
 
 
 def pack_progress(updates: Sequence[HostProgress]) -> bytes:
@@ -287,7 +291,7 @@ def unpack_progress(payload: bytes) -> list[HostProgress]:
 
 def _progress(plain: Any) -> HostProgress:
     floor, all_ended, lost, migrated = map(_integers, (plain.floor, plain.all_ended, plain.lost, plain.migrated))
-    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life))
+    _integers((plain.host, plain.incarnation, plain.epoch, plain.cursor, plain.life, plain.minor_version))
     inherited = _integers(plain.inherited)
     if (
         len(all_ended) not in (0, 2)
@@ -315,6 +319,7 @@ def _progress(plain: Any) -> HostProgress:
         is_guessed=bool(plain.is_guessed),
         contact=Contact.unpack(_integers(plain.contact)).pack() if plain.contact else (),
         reported=_integers(plain.reported),
+        minor_version=plain.minor_version,
     )
 
 
@@ -325,7 +330,7 @@ def pack_state(state: HostState) -> bytes:
     """
     added = [0, state.lossy, state.joined_at, state.contenders, _pack_own_floor(state)]
     added += [state.discarded_refusals, state.was_closed, state.stuck_since, state.contact.pack(), state.reported]
-    added += [state.reused, state.clash]
+    added += [state.reused, state.clash, state.minor_version]
     while added and not added[-1]:
         added.pop()
     return _dump(
@@ -361,12 +366,11 @@ def unpack_state(data: bytes) -> HostState:
     try:
         number, floor, stage, life, gap_entry, epoch, cursor, home, ephemeral, since, *rest = json.loads(data.decode())
         subs, changes, ended, all_ended_in, refused, numbers, lost, *added = rest
-        omitted: list[Any] = [0, (), (), (), (), (), False, 0, (), (), (), 0]
+        omitted: list[Any] = [0, (), (), (), (), (), False, 0, (), (), (), 0, 0]
         added += omitted[len(added) :]
-        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck, contact, reported, reused, clash = (
-            added
-        )
-        counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck, clash)
+        _, lossy, joined_at, contenders, own_floor, discarded, was_closed, stuck, *added = added
+        contact, reported, reused, clash, minor_version = added
+        counters = (number, life, epoch, cursor, home, since, all_ended_in, stuck, clash, minor_version)
         _integers((*counters, *floor, *gap_entry, *lost, *refused, *lossy, *joined_at, *own_floor, *discarded))
         floor, gap_entry, lost = tuple(floor), tuple(gap_entry), tuple(lost)
         if len(gap_entry) != len(_NO_GAP) or len(lost) != len(_NONE_LOST):
@@ -400,6 +404,7 @@ def unpack_state(data: bytes) -> HostState:
             _integers(reported) if reported else (),
             tuple(Reused(*_integers(one)) for one in reused) if reused else (),
             clash,
+            minor_version,
         )
     except (TypeError, ValueError, KeyError, RecursionError) as error:
         raise ValueError(f"malformed host state: {error}") from error

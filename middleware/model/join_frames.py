@@ -41,7 +41,8 @@ class Joined:
     group: str
     """The group's name."""
     entries: tuple[Entry, ...]
-    """The configuration records of all current and former members, including the joining station."""
+    """The configuration records of all current and former members, including the joining station, and the entry of the
+    lowest admitted version of agents, so that the station never admits older ones than its peers."""
 
 
 @dataclass(slots=True, frozen=True)

@@ -11,6 +11,8 @@ DAY = 86_400 * SECOND
 MIB = 1 << 20
 AUTO_COPIES = 0
 """The value of `Settings.copies` that means two copies wherever a peer can hold the second (`custody.pair`)."""
+RELEASES = {(1, 7): "0.6.0", (1, 8): "0.7.0"}
+"""The values of `Settings.lowest_version` in ascending order, each with the release that operators know it by."""
 
 
 def earliest(*deadlines: int | None) -> int | None:

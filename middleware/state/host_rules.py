@@ -141,6 +141,7 @@ def after_new_incarnation(state: HostState, row: Row, update: HostProgress) -> H
         home=row.slot,
         all_ended_in=0,
         discarded_refusals=(),
+        minor_version=update.minor_version,
     )
 
 
@@ -164,7 +165,9 @@ def after_second_binding(state: HostState, row: Row, update: HostProgress, *, is
         floor = own_floor = (0,)  # as stations of release 0.3.0 write a floor that has fallen to zero
     state = replace(state, floor=floor, own_floor=own_floor, joined_at=joined_at)
     epoch, cursor = row.sender_cursor
-    return replace(state, epoch=epoch, cursor=cursor, home=row.slot) if epoch > state.epoch else state
+    if epoch > state.epoch:
+        state = replace(state, epoch=epoch, cursor=cursor, home=row.slot, minor_version=update.minor_version)
+    return state
 
 
 def _inherited(floor: Vector, joined_at: Vector) -> Vector:
@@ -236,7 +239,11 @@ def _after_own_progress(state: HostState, update: HostProgress, row: Row, covers
     if update.stage > state.stage:
         state = replace(state, stage=Stage(update.stage))
     if update.epoch and (update.epoch, update.cursor) > (state.epoch, state.cursor):
-        state = replace(state, epoch=update.epoch, cursor=update.cursor, home=row.slot, ephemeral=update.ephemeral)
+        minor = update.minor_version or state.minor_version
+        epoch, cursor = update.epoch, update.cursor
+        state = replace(
+            state, epoch=epoch, cursor=cursor, home=row.slot, ephemeral=update.ephemeral, minor_version=minor
+        )
     if update.ended:
         state = _with_ends(state, update.ended, report_all=is_first)
     if update.all_ended:

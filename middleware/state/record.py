@@ -47,6 +47,8 @@ class Record:
     tokens: bool = False
     ephemeral: bool = False
     legacy: Legacy | None = None
+    minor_version: int = 0
+    """The agent's minor version of the host link. It is not stored, and is 0 until a session opens in this process."""
     former: int = 0
     """The slot of the station that the host came from, until it has confirmed the session; otherwise 0."""
     lossy: tuple[int, ...] = ()

@@ -82,6 +82,12 @@ class HostReport:
         entry = self.station.hosts.get(self.number)
         return (entry is not None and bool(entry.incarnation)) or self._record() is not None
 
+    @property
+    def minor_version(self) -> int:
+        """The last known minor version of the agent's host link; 0 if there is none."""
+        record = self._record()
+        return (record and record.minor_version) or self.station.registry.state(self.number).minor_version
+
     def contact(self) -> tuple[int, Contact]:
         """Return the slot of the host's last station, and the newest knowledge of its session there."""
         station, record = self.station, self._record()

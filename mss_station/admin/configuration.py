@@ -12,6 +12,7 @@ from roamcast.mss_station.admin.entries import Change, ConfigEntry, config_entry
 from roamcast.mss_station.admin.groups import drop_requests, unknown_names
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config import text as config_text
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION
 from roamcast.mss_station.config.settings import LOGIN_EXEMPT, SETTINGS, host_lists
 from roamcast.mss_station.config.topic_schema import (
     GROUPS,
@@ -98,6 +99,10 @@ class Config:
             from roamcast.mss_station.admin.logins import check_nobody_shut_out  # no other change needs it
 
             check_nobody_shut_out(self._path, text)
+        elif key == schema.setting_key(LOWEST_AGENT_VERSION) and not confirm:
+            from roamcast.mss_station.admin.agent_versions import check_no_agent_shut_out
+
+            check_no_agent_shut_out(self._path, text)
         change = self._change({"command": "config set", "key": key, "text": text}, keep)
         warnings = [config_text.value_warning(key, text)]
         if key == schema.setting_key("copies") and change.writes[0].entry.value == 1:

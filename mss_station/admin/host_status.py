@@ -60,6 +60,8 @@ class HostStatus:
     """One page of them, in the order of delivery."""
     next: str | None
     """The value of `after` for the next page, at any station; None on the last."""
+    agent_version: str | None = None
+    """The last known version of the host's agent, as in `AgentVersion`."""
 
 
 def read_host_status(answer: Json) -> HostStatus:

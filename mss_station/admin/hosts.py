@@ -15,7 +15,6 @@ from roamcast.mss_station.admin.client import AdminSession, across_restart, awai
 from roamcast.mss_station.admin.credentials import Issued, Issuer, read_valid_until, refresh_credential
 from roamcast.mss_station.admin.entries import Change, as_names, case_warnings, new_group_warnings
 from roamcast.mss_station.admin.groups import membership_warnings
-from roamcast.mss_station.admin.host_list import read_host_list
 from roamcast.mss_station.config import schema
 from roamcast.mss_station.config.host_updates import already_enrolled, check_host, no_host, was_revoked
 from roamcast.mss_station.config.registry import ConfigRegistry
@@ -28,6 +27,7 @@ from roamcast.mss_station.store import read_expired, read_keys_after
 from roamcast.mss_station.system.control import Json, ask
 
 if TYPE_CHECKING:
+    from roamcast.mss_station.admin.agent_versions import AgentVersion
     from roamcast.mss_station.admin.host_status import HostStatus
 
 PathLike = str | os.PathLike[str]
@@ -157,6 +157,15 @@ class Hosts:
         if not (numbers := read_expired(self._path)):
             return ()
         return tuple(sorted(host.name for host in self.list() if host.number in numbers and not host.revoked))
+
+    def agent_versions(self) -> tuple[AgentVersion, ...]:
+        """Return the last known version of the agent of each host that may attach, sorted by name.
+
+        A station learns of a new session within about 5 seconds, wherever the host has attached.
+        """
+        from roamcast.mss_station.admin.agent_versions import read_agent_versions  # short commands do not need it
+
+        return read_agent_versions(self._path)
 
     def waiting(self) -> tuple[Waiting, ...]:
         """Return the absent hosts of the whole group for which messages wait, sorted by name.
@@ -300,6 +309,8 @@ class Hosts:
             NotNow: Too few stations answer, as for `enrol`.
             KeyFileError: The folder cannot be written.
         """
+        from roamcast.mss_station.admin.host_list import read_host_list  # short commands do not need it
+
         rows = read_host_list(hosts) if isinstance(hosts, str | os.PathLike) else hosts
         new = [NewHost(host) if isinstance(host, str) else host for host in rows]
         return BatchEnrolment(self._path, Path(out), skip_enrolled).run(new, progress or (lambda done, total: None))

@@ -61,7 +61,7 @@ class Settings:
             name: The setting's name.
             value: Text as on the command line (`"14d"`, `"256MiB"`), a count or a size in bytes, a `bool` for on and
                 off, a `timedelta`, or the names of hosts and host groups.
-            confirm: Change `login-exempt` even if enrolled hosts then need a login that expires.
+            confirm: Change `login-exempt` or `lowest-agent-version` even if that shuts out enrolled hosts.
 
         Raises:
             HostsShutOut: The change needs `confirm`. The error names the hosts.

@@ -73,8 +73,8 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument(
         "--confirm",
         action="store_true",
-        help="Change settings/login-exempt even if that shuts out enrolled hosts until they renew. Without this "
-        "option, the command lists those hosts and changes nothing.",
+        help="Change settings/login-exempt or settings/lowest-agent-version even if that shuts out enrolled hosts "
+        "until they renew or are upgraded. Without this option, the command lists those hosts and changes nothing.",
     )
 
     parser = add_command(

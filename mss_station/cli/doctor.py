@@ -17,6 +17,7 @@ from roamcast.mss_station.cli.changes import warn_if_incomplete
 from roamcast.mss_station.cli.output import ExitCode, Result
 from roamcast.mss_station.cli.overview import HELP_WIDTH, SUMMARIES
 from roamcast.mss_station.config.settings import FAILOVER
+from roamcast.mss_station.doctor.agents import check_agents
 from roamcast.mss_station.doctor.availability import check_availability
 from roamcast.mss_station.doctor.containment import check_containment
 from roamcast.mss_station.doctor.credentials import check_certificate, check_tokens
@@ -100,7 +101,7 @@ def _examine(options: argparse.Namespace) -> tuple[list[Finding], dict[str, str]
     group = Group(options.dir)
     tokens = [] if options.token_file is None else read_tokens(options.token_file)
     on_resources, left_out = check_resources(group)
-    findings = [*check_containment(group, tokens), *check_availability(group), *on_resources]
+    findings = [*check_containment(group, tokens), *check_availability(group), *on_resources, *check_agents(group)]
     unchecked = {str(check): "start the station" for check in left_out}
     if options.token_file is None:
         unchecked["tokens"] = "pass --token-file FILE"

@@ -73,7 +73,13 @@ def add_parsers(commands: Commands) -> None:
     parser.add_argument("file", type=Path, metavar="FILE", help="Credential file, with or without its secret key.")
 
     add_command(
-        group, "list", list_hosts, "List the hosts of the group, including revoked ones.", example="/var/lib/s1"
+        group,
+        "list",
+        list_hosts,
+        "List the hosts of the group, including revoked ones.",
+        "The column `agent` has the last known version of each host's agent, as the highest "
+        "value of settings/lowest-agent-version that admits it.",
+        example="/var/lib/s1",
     )
 
     add_command(
@@ -375,16 +381,19 @@ def list_hosts(options: argparse.Namespace) -> str:
     admin = Admin(options.dir)
     warn_if_incomplete(options.dir)
     hosts = admin.hosts.list()
+    versions = {each.name: each.version for each in admin.hosts.agent_versions()}
     if options.json:
         listed = [
             {"name": h.name, "number": h.number, "slot": h.slot, "revoked": h.revoked, "erased": h.erased}
+            | {"agent_version": versions.get(h.name)}
             for h in hosts
         ]
         return json.dumps(listed, indent=1)
     states = dict.fromkeys(admin.hosts.expired(), "expired")
     states |= {host.name: "erased" if host.erased else "revoked" for host in hosts if host.revoked}
-    rows = [[host.name, host.number, states.get(host.name, "enrolled")] for host in hosts]
-    return format_table(["host", "number", "state"], rows) or "no hosts"
+    agents = {name: version or "unknown" for name, version in versions.items()}
+    rows = [[host.name, host.number, states.get(host.name, "enrolled"), agents.get(host.name, "")] for host in hosts]
+    return format_table(["host", "number", "state", "agent"], rows) or "no hosts"
 
 
 def list_waiting(options: argparse.Namespace) -> str:

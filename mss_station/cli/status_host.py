@@ -7,6 +7,7 @@ from typing import Final
 
 from roamcast.mss_station.cli.output import format_bytes, format_table
 from roamcast.mss_station.cli.status_hosts import limit_text, records_table, station_names
+from roamcast.mss_station.config.agent_versions import LINK_VERSIONS
 from roamcast.mss_station.system.control import Json
 from roamcast.transport.plain_text import printable
 from roamcast.transport.plurals import counted
@@ -39,11 +40,19 @@ def _summary_lines(status: Json) -> Iterator[str]:
         yield "left: it has ended its membership, and no messages are kept for it"
     if host["needs_login"] and host["session"] != "attached":
         yield "it is not in settings/login-exempt, so it can attach only with a login that has not lapsed"
+    if host["session"] != "never" and host["state"] != "left":
+        yield _version_line(host["agent_version"], status["lowest_agent_version"])
     if host["name"] in status["holds"]["hosts"]:
         yield "held back: its messages wait until a backend has handled the earlier ones"
     yield from (limit_text(sender) for sender in status["limited_senders"] if sender["host"] == host["name"])
     for attempt in status["pending"]:
         yield f"waits for a session; it comes from {names.get(attempt['former'], attempt['former'])}"
+
+
+def _version_line(version: str | None, lowest: str) -> str:
+    if version is not None and LINK_VERSIONS[version] < LINK_VERSIONS[lowest]:
+        return f"agent: {version}, which cannot attach until it is upgraded to {lowest} (settings/lowest-agent-version)"
+    return f"agent: {version or 'unknown'}; the group admits {lowest} and later"
 
 
 def _contact_lines(host: Json) -> Iterator[str]:

@@ -27,6 +27,7 @@ def format_status(status: Json, *, all_hosts: bool) -> str:
     summary = [
         *head,
         *_failover_lines(status),
+        f"admits agents of {status['lowest_agent_version']} and later",
         *host_lines(status),
         *_message_log_lines(status, names),
         *_delivery_log_lines(status["log"]),

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from roamcast.middleware.model.host_frames import RELEASES
+from roamcast.middleware.model.settings import RELEASES
 from roamcast.mss_station.errors import SchemaError
 
 LOWEST_AGENT_VERSION: Final = "lowest-agent-version"
@@ -18,6 +18,11 @@ LINK_VERSIONS: Final = {release: version for version, release in RELEASES.items(
 """The version of the host link by each value of the setting."""
 OLDEST, NEWEST = LINK_VERSIONS
 """The values with which an upgraded group and a new one start."""
+
+
+def release_of(minor_version: int) -> str | None:
+    """Return the highest value of the setting that admits an agent with this minor version of the host link, if any."""
+    return next((release for (_, minor), release in reversed(RELEASES.items()) if minor <= minor_version), None)
 
 
 def check_no_fall(present: str, wanted: str) -> None:

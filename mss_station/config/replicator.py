@@ -78,7 +78,9 @@ def make_node(own: StationInfo, image: LanImage, signer: Signer) -> LanNode:
         return verify(entry, own.group, authors[author][1])
 
     boot = secrets.randbits(64)
-    return LanNode(own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.stands_alone)
+    return LanNode(
+        own.id, image, boot, LAN_SETTINGS, schema.role, signer.sign, is_signed, schema.stands_alone, schema.is_permanent
+    )
 
 
 def assumes_absence(key: str, value: bytes | None) -> bool:

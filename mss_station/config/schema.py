@@ -175,6 +175,11 @@ def stands_alone(key: str) -> bool:
     return key.startswith((LOGS, HOLDS))
 
 
+def is_permanent(key: str) -> bool:
+    """Return whether `key` is that of the setting which must not fall, and so never moves to lost+found."""
+    return key == setting_key(LOWEST_AGENT_VERSION)
+
+
 def erasure_key(name: str) -> str:
     """Return the key which records that host `name` is erased."""
     return ERASED + name

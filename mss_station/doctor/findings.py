@@ -35,6 +35,7 @@ class Check(StrEnum):
     FORGETTING = "forgetting"
     UNMEASURED_CONNECTIONS = "unmeasured-connections"
     CONNECTION_MEMORY = "connection-memory"
+    AGENT_VERSION = "agent-version"
 
 
 @dataclass(frozen=True, slots=True)

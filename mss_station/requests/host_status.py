@@ -12,6 +12,7 @@ from roamcast.middleware.model.message_keys import key_text
 from roamcast.middleware.model.rows import Kind, Vector
 from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.station.host_report import HostReport, WaitingMessage
+from roamcast.mss_station.config.agent_versions import release_of
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.schema import HostRecord
 from roamcast.mss_station.errors import HostRevoked, NotFound, UsageError
@@ -101,6 +102,7 @@ class HostStatusRequests:
             "known_age_s": _age(contact.noted_at, report.wall),
             "is_first_hand": slot == self._own.slot,
             "needs_login": host.number not in self._registry.login_exempt(),
+            "agent_version": release_of(report.minor_version),
             "may_lag": bool(core.is_joining or core.is_isolated or core.standing.cause.stops_replication),
         }
 

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
+from roamcast.middleware.model.settings import RELEASES
 from roamcast.middleware.station.core import StationCore
 from roamcast.mss_station.config.registry import ConfigRegistry
 from roamcast.mss_station.config.topics import TopicRegistry
@@ -145,6 +146,7 @@ class StatusReport:
             **totals,
             "uplinks": engine.committer.reason or totals["uplinks"],  # the core of a closed store is told nothing
             "health": self._sampler.health().to_json(),
+            "lowest_agent_version": RELEASES[self._registry.settings().lowest_version],
             "limited_senders": engine.core.limited_senders(),
             "topics": engine.core.topic_totals(),
             "configuration": {**engine.replicator.status(), "found": or_none(self._store.found_count)},

@@ -225,7 +225,7 @@ class Sponsor:
         """Return the answer to `join`: its admission, or the members that have yet to confirm its slot."""
         if (record := self._record(join.generation)) is not None:
             entries = self._engine.replicator.entries
-            keys = sorted(key for key in entries if key.startswith(schema.STATIONS))
+            keys = sorted(key for key in entries if key.startswith(schema.STATIONS) or schema.is_permanent(key))
             return Joined(record.slot, self._local.config.info.group, tuple(entries[key] for key in keys))
         if unconfirmed := self._unconfirmed(join.generation):
             now = self._engine.clock.now()

@@ -72,7 +72,7 @@ def fill(path: Path, info: StationInfo, sponsor_slot: int, entries: tuple[Entry,
         path: The station's directory.
         info: The joining station.
         sponsor_slot: The slot of the station that invited it.
-        entries: The records of all stations.
+        entries: The records of all stations, and any entry of `lowest-agent-version`.
         wall: The current time in UTC microseconds.
 
     Raises:

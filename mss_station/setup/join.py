@@ -26,7 +26,7 @@ from roamcast.middleware.model.settings import SECOND
 from roamcast.middleware.model.station_frames import LINK_VERSION
 from roamcast.mss_station.config.keys import recover
 from roamcast.mss_station.config.replacements import next_id
-from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, read_station
+from roamcast.mss_station.config.schema import ACTIVE, STATIONS, StationRecord, author_keys, is_permanent, read_station
 from roamcast.mss_station.config.signing import verify
 from roamcast.mss_station.config.stored import read_group
 from roamcast.mss_station.errors import SchemaError, StoreError
@@ -266,6 +266,8 @@ def check_answer(token: Token, joiner: PendingStation, joined: Joined) -> Statio
         raise JoinError(f"{token.sponsor} answered for group {joined.group!r}, or sent a record twice")
     records: dict[str, StationRecord] = {}
     for entry in joined.entries:
+        if is_permanent(entry.key) and verify(entry, token.group, author_keys(entry, entries)):
+            continue
         if entry.value is None or not entry.key.startswith(STATIONS):
             raise JoinError(f"{token.sponsor} sent {entry.key!r}, which is not a station record")
         try:

@@ -21,7 +21,7 @@ from roamcast.mss_station.store.lan import (
 from roamcast.mss_station.store.lan_loading import load_lan
 from roamcast.mss_station.store.locks import Connection
 from roamcast.mss_station.store.opening import STORE_NAME
-from roamcast.mss_station.store.replicated import load_expired
+from roamcast.mss_station.store.replicated import load_expired, load_minor_versions
 from roamcast.mss_station.store.schema import SCHEMA_VERSION
 from roamcast.mss_station.store.tail import PutTail, load_tail
 from roamcast.mss_station.store.verification import verify
@@ -72,6 +72,11 @@ def read_past(directory: Path, prefix: str) -> list[PutHistory]:
 def read_expired(directory: Path) -> set[int]:
     """Read the numbers of the expired hosts. Raises as `read_lan`."""
     return _read_only(directory, load_expired)
+
+
+def read_minor_versions(directory: Path) -> tuple[dict[int, int], set[int]]:
+    """Read the hosts' minor versions of the host link, and the hosts that have left. Raises as `read_lan`."""
+    return _read_only(directory, load_minor_versions)
 
 
 def read_found(directory: Path) -> list[PutFound]:

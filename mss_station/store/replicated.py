@@ -35,6 +35,13 @@ def load_expired(connection: Connection) -> set[int]:
     return {number for number, state in load_host_states(connection).items() if state.has_expired}
 
 
+def load_minor_versions(connection: Connection) -> tuple[dict[int, int], set[int]]:
+    """Return `HostState.minor_version` by host number, and the hosts that have left. Raises as `load_host_states`."""
+    states = load_host_states(connection) if stored_columns(connection, HOST_STATE.name) else {}
+    left = {number for (number,) in connection.execute("SELECT number FROM host WHERE gone")}
+    return {number: state.minor_version for number, state in states.items()}, left
+
+
 def write_duplicates(connection: Connection, duplicates: Mapping[MessageId, Duplicate | None]) -> None:
     """Store each duplicate, or delete it if the value is None. Raises sqlite3.Error."""
     DUPLICATE.change(connection, {(message_key(*id),): one and _columns(one) for id, one in duplicates.items()})

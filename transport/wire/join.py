@@ -46,7 +46,7 @@ JOIN: Final[LinkSchema[Join]] = LinkSchema(
 )
 JOIN_ANSWER: Final[LinkSchema[Joined | JoinRefused]] = LinkSchema(
     limits.PEER_FRAME_BYTES_MAX,
-    Layout(81, Joined, MEMBER, NAME, array(ENTRY, limits.STATIONS_MAX)),
+    Layout(81, Joined, MEMBER, NAME, array(ENTRY, limits.STATIONS_MAX + 1)),
     Layout(82, JoinRefused, _CODE, _TEXT, FLAG),
 )
 

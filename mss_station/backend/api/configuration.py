@@ -155,7 +155,9 @@ class NewValue(Body):
     """The value of a setting."""
 
     value: bool | int | str | Who = Field(description='Text as on the command line, such as "14d", or a JSON value.')
-    confirm: bool = Field(False, description="Change login-exempt even if that shuts out enrolled hosts.")
+    confirm: bool = Field(
+        False, description="Change login-exempt or lowest-agent-version even if that shuts out enrolled hosts."
+    )
 
 
 @settings.get("")

@@ -7,6 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query, Request
 from pydantic import BaseModel, Field
 
+from roamcast.mss_station.admin.agent_versions import AgentVersion
 from roamcast.mss_station.admin.api import Admin
 from roamcast.mss_station.admin.host_status import HostStatus
 from roamcast.mss_station.admin.hosts import Enrolment, Host, Waiting
@@ -170,6 +171,12 @@ def get_host_status(
 def list_hosts(window: Paging, admin: Station) -> Page[Host]:
     """List the enrolled and revoked hosts."""
     return window.of(admin.hosts.page(window.after, window.limit + 1), lambda host: host.name)
+
+
+@router.get("/agent-versions")
+def list_agent_versions(window: Paging, admin: Station) -> Page[AgentVersion]:
+    """List the last known version of the agent of each host that may attach."""
+    return window.of(admin.hosts.agent_versions(), lambda host: host.name)
 
 
 @router.get("/waiting")

@@ -205,7 +205,8 @@ def test_a_fix_does_not_shut_the_backend_out(doctor):
 def test_an_open_group_of_an_earlier_release_is_cured(doctor):
     doctor.admin.settings.reset("auto-trust")
     for setting in doctor.admin.settings.list():
-        doctor.admin.settings.reset(setting.name)
+        if setting.name != "lowest-agent-version":  # it cannot fall
+            doctor.admin.settings.reset(setting.name)
     doctor.admin.config.delete("groups/backend")
     assert "No enrol token gets a new host name" in doctor.findings()[0]["text"]
     doctor.run_fixes()

@@ -127,6 +127,7 @@ def test_every_route_admits_only_its_scopes(group, api):
         "POST /v1/hosts/{name}/revoke": None,
         "POST /v1/hosts/{name}/erase": None,
         "GET /v1/waiting": None,
+        "GET /v1/agent-versions": None,
         "PUT /v1/groups/{name}": {"hosts": ["office"]},
         "POST /v1/groups/{name}/add": {"hosts": ["x"]},
         "POST /v1/groups/{name}/drop": {"hosts": ["x"]},
@@ -331,6 +332,27 @@ def test_lists_come_in_pages(group, api):
     assert walk("/v1/groups/paged") == list(group.admin.groups.get("paged").hosts)
     assert [each["name"] for each in walk("/v1/settings")] == sorted(s.name for s in group.admin.settings.list())
     assert refusal(api.ask("GET", "/v1/hosts?limit=1001")) == (422, "invalid")
+
+
+def test_the_lowest_agent_version_rises_only_when_confirmed_and_never_falls(tmp_path):
+    path = "/v1/settings/lowest-agent-version"
+    with (
+        LocalGroup(hosts=["ann", "bob"], settings={"lowest-agent-version": "0.6.0"}) as group,
+        closing(ApiProcess(tmp_path, group.station("s1").directory)) as api,
+    ):
+        api.wait_for("started")
+        assert api.ok("GET", "/v1/agent-versions?limit=1") == {
+            "items": [{"name": "ann", "version": None}],
+            "next": "ann",
+        }
+        answer = api.ask("PUT", path, {"value": "0.7.0"})
+        assert refusal(answer) == (422, "invalid") and "2 hosts of unknown version" in answer.text
+        api.ok("PUT", path, {"value": "0.7.0", "confirm": True})
+        for answer in (api.ask("PUT", path, {"value": "0.6.0", "confirm": True}), api.ask("POST", f"{path}/reset")):
+            assert refusal(answer) == (422, "invalid") and "can only rise" in answer.text
+        assert api.ok("GET", path)["value"] == "0.7.0"
+        assert group.agent("ann").send("bob", "hello").wait(TIMEOUT_S) == "stored"
+        assert api.ok("GET", "/v1/hosts/ann/status")["agent_version"] == "0.7.0"
 
 
 def test_bad_requests_get_a_reason(api):

@@ -6,6 +6,7 @@ import json
 import queue
 import socket
 import threading
+import time
 from contextlib import ExitStack, closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -72,7 +73,7 @@ def backend(monkeypatch):
 def start(make_group, backend):
     """Return a function that starts a group with the webhook, and returns it, ada, and bob, who is suspended."""
 
-    def start(stations=1, **settings):
+    def start(stations=1, interval="5min", **settings):
         group = make_group(stations)
         for name, value in settings.items():
             group.configure(name, value)
@@ -80,6 +81,7 @@ def start(make_group, backend):
         for name in group.names:
             with (group.path(name) / "station.toml").open("a") as file:
                 file.write(f'[wakeup]\nurl = "http://127.0.0.1:{backend.server_port}/wake?token=t0ken"\n')
+                file.write(f'interval = "{interval}"\n')
             group.start(name)
         until(lambda: group.knows(group.names[-1], "bob"), "bob's enrolment has replicated")
         ada, bob = (stack.enter_context(Agent(credential)) for credential in credentials)
@@ -118,6 +120,20 @@ def test_a_signed_report_without_bodies_leads_to_a_drain(start, backend, capsys)
     assert admin.hosts.waiting() == ()
     ada.broadcast(b"closing early")
     assert backend.next_data()["hosts"] == [{"name": "bob", "direct": False}]
+
+
+def test_a_host_whose_agent_is_shut_out_is_not_woken_in_a_loop(start, backend, monkeypatch):
+    group, ada, bob = start(interval="1s")
+    store(ada, "bob", b"m")
+    assert backend.next_data()["hosts"] == [{"name": "bob", "direct": True}]
+    monkeypatch.setattr("roamcast.middleware.mobile_host.attachment.PROTOCOL_VERSION", (1, 7))
+    bob.resume()
+    until(lambda: "version" in (bob.status["problem"] or ""), "bob is refused")
+    time.sleep(2)  # after the interval, a host that had been in contact would be reported again
+    group.enrol("cyd")
+    store(ada, "cyd", b"m")
+    assert backend.next_data()["hosts"] == [{"name": "cyd", "direct": True}]
+    assert Waiting("bob", direct=True) in Admin(group.path("s1")).hosts.waiting()
 
 
 def test_a_failed_request_is_repeated_and_shown_until_the_backend_accepts_it(start, backend):

@@ -39,6 +39,7 @@ class Lan:
         self.now = 1_000_000_000
         self.images: dict[str, LanImage] = {}
         """The durable state of each node."""
+        self.permanent: set[str] = set()
         self.up: dict[str, LanNode] = {}
         self.skew: dict[str, int] = {}
         """The lead of each node's clock."""
@@ -83,7 +84,16 @@ class Lan:
             image = copy_image(self.images.setdefault(name, LanImage()))
             self.reported.setdefault(name, [])
             boot = 1_000_003 * self.starts
-            self.up[name] = LanNode(name, image, boot, self.settings, role, sign_as(name), verify)
+            self.up[name] = LanNode(
+                name,
+                image,
+                boot,
+                self.settings,
+                role,
+                sign_as(name),
+                verify,
+                is_permanent=lambda key: key in self.permanent,
+            )
             self.act(name, LanNode.start)
 
     def stop(self, *names: str) -> None:

@@ -46,6 +46,20 @@ def test_an_old_backup_restores_no_deleted_key(forgotten):
     assert not lan.status("c")["stale"]
 
 
+def test_a_key_that_is_never_deleted_reaches_the_peers_from_an_old_backup(lan):
+    lan.permanent = {"own"}
+    lan.cut("c")
+    lan.put("c", "own", b"unsent")
+    lan.put("c", "other", b"unsent")
+    lan.stop("c")
+    lan.cut()
+    lan.purge()
+    lan.start("c")
+    lan.deliver()
+    assert lan.all_get("own") == [b"unsent"] * 3
+    assert [found.entry.key for found in lan.images["c"].found] == ["other"]
+
+
 def test_doubtful_entries_move_to_lost_and_found_with_a_warning(forgotten):
     lan = forgotten
     restore(lan, "c", lan.backup)
