@@ -52,6 +52,7 @@ function adapted(record: Record<string, unknown>): object {
   for (const [name, value] of Object.entries(record)) {
     if (name === "incarnation")
       record[name] = new Uint64(Number(BigInt(value as bigint) >> 32n), Number(BigInt(value as bigint) % 2n ** 32n));
+    else if (name === "packLimits") delete record[name];
     else if (typeof value === "bigint") record[name] = Number(value);
     else if (name === "stations" && Array.isArray(value))
       record[name] = value.map((one) => [...one.slice(0, 3), String.fromCharCode(...one[3])]);
@@ -68,7 +69,8 @@ const kindOf = (bytes: Uint8Array) => (bytes[1] === 24 ? bytes[2] : bytes[1]) ??
 /** Runs, the kinds 96 and 97, are optional, and this agent sends none. */
 const UP_KINDS = [1, 2, 3, 4, 5, 6, 21, 24, 26, 27, 90, 91, 98];
 const DOWN_KINDS = [8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 22, 25, 28, 29, 92, 93, 94, 95, 99];
-export const UP = VECTORS.filter(({ bytes }) => UP_KINDS.includes(kindOf(bytes)));
+/** It sends no packs either, and therefore ignores their limits in WELCOME. */
+export const UP = VECTORS.filter(({ name, bytes }) => UP_KINDS.includes(kindOf(bytes)) && !name.endsWith("-pack"));
 export const DOWN = VECTORS.filter(({ bytes }) => DOWN_KINDS.includes(kindOf(bytes)));
 export const MISSING_KINDS = [...UP_KINDS, ...DOWN_KINDS].filter(
   (kind) => !VECTORS.some(({ bytes }) => kindOf(bytes) === kind),

@@ -138,7 +138,7 @@ function withBody<T extends Acknowledgeable>(
     mail: kind === Kind.mail,
     topic: topic || null,
     headers: { ...properties?.headers },
-    inReplyTo: properties?.inReplyTo ?? null,
+    inReplyTo: properties?.inReplyTo ? [...properties.inReplyTo] : null,
   };
   let text: string | undefined;
   return Object.defineProperty(event, "text", { enumerable: true, get: () => (text ??= decodeText(body)) }) as T &

@@ -70,7 +70,7 @@ export function statusOf({ core, live, renewal, stopped }: Driver): Status {
     waiting: wait && { reason: wait.reason, station: roaming.nameOf(wait.station), since: wait.since },
     outbox: outbox.size,
     inHand: inbox.buffer.length + acknowledgements.waiting,
-    unacknowledged: inbox.unacknowledged,
+    unacknowledged: inbox.unacknowledgedMessages,
     parked: acknowledgements.parking.events.size,
     live: { sent: live.sent, dropped: live.dropped, given: inbox.live.given, expired: inbox.live.expired },
     roundTrip: session && roundTrip !== null ? roundTrip / SECOND : null,

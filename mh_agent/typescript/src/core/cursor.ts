@@ -13,8 +13,10 @@ export class Cursor {
   isFrozen = false;
   /** The session's entries after the cursor, in order of position. */
   ahead: Entry[] = [];
-  /** The entries that the cursor has passed since the last ACK, PING or HELLO. */
-  unreported = { entries: 0, bytes: 0 };
+  /** The number of messages in them. */
+  messagesAhead = 0;
+  /** The messages that the cursor has passed since the last ACK, PING or HELLO. */
+  unreported = { messages: 0, bytes: 0 };
   /** By slot, the n up to which nothing is pending. Empty until a station has reported the starting point. */
   readonly seen: Map<number, number>;
 
@@ -38,12 +40,18 @@ export class Cursor {
     this.received = at;
     this.isFrozen = false;
     this.ahead = [];
+    this.messagesAhead = 0;
     this.report();
+  }
+
+  add(entry: Entry): void {
+    this.ahead.push(entry);
+    this.messagesAhead += entry.count;
   }
 
   /** Return the position for a frame. */
   report(): number {
-    this.unreported = { entries: 0, bytes: 0 };
+    this.unreported = { messages: 0, bytes: 0 };
     return this.position;
   }
 
@@ -52,7 +60,8 @@ export class Cursor {
     const passed = [];
     for (let first = this.ahead[0]; first?.isSettled && !this.isFrozen; first = this.ahead[0]) {
       this.ahead.shift();
-      this.unreported.entries++;
+      this.messagesAhead -= first.count;
+      this.unreported.messages += first.count;
       this.unreported.bytes += first.size;
       if (this.seen.size) this.raiseSeen([[first.slot, first.n]]);
       passed.push(first);

@@ -1,5 +1,6 @@
 /** The state of one message of the stream, or of a retained message, without its content. */
 
+import { PACK_MESSAGES_MAX } from "../wire/packs.js";
 import type { Presence } from "./presence-order.js";
 import type { Transfer } from "./retained-pages.js";
 
@@ -23,6 +24,11 @@ export class Entry {
   retainedEntry: Entry | null = null;
   /** Set for a SUB to a wildcard, and for its retained messages. */
   transfer: Transfer | null = null;
+  /** The number of messages in its item. */
+  count = 1;
+  /** For a message of a pack, the pack's fingerprint and the number of later messages. The last stands for the pack. */
+  pack: string | null = null;
+  behind = 0;
 
   constructor(
     readonly slot: number,
@@ -31,6 +37,23 @@ export class Entry {
     readonly isRetained = false,
   ) {
     this.isUnrepeatable = isRetained;
+  }
+
+  /** Its place among the messages of its origin. */
+  get rank(): number {
+    return rankOf(this.n) - this.behind;
+  }
+
+  /** Return the entry for an earlier message of this pack. Cursor, token and replay never see it. */
+  part(behind: number): Entry {
+    const part = new Entry(this.slot, this.n, 0);
+    part.epoch = this.epoch;
+    part.position = this.position;
+    part.count = this.count;
+    part.pack = this.pack;
+    part.behind = behind;
+    part.isUnrepeatable = true;
+    return part;
   }
 
   /** Whether it has been delivered, or needs no delivery. */
@@ -43,6 +66,11 @@ export class Entry {
     const retained = this.retainedEntry;
     return this.isAcked && (!retained || retained.isAcked || retained.epoch !== this.epoch);
   }
+}
+
+/** Return the rank of the last message of entry `n`. */
+export function rankOf(n: number): number {
+  return n * PACK_MESSAGES_MAX;
 }
 
 export function idText(slot: number, n: number): string {

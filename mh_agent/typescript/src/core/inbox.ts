@@ -6,6 +6,8 @@
  *
  * A retained message arrives at the position of its SUB and is outside the order. The cursor passes the SUB when both
  * are acknowledged. An expired message is skipped in its turn, and acknowledged with the delivery before it.
+ *
+ * Each message of a pack is buffered by itself. The last one has the pack's entry, and `OpenPacks` follows the others.
  */
 
 import {
@@ -19,12 +21,14 @@ import {
   type RetainedPage,
   type Welcome,
 } from "../wire/frames.js";
+import { isPack, unpack } from "../wire/packs.js";
 import { StationClock } from "./clocks.js";
 import type { Context } from "./context.js";
 import { Cursor } from "./cursor.js";
 import { Entry } from "./entry.js";
 import { LiveBuffer } from "./live-buffer.js";
 import { type Notice, Notices } from "./notices.js";
+import { OpenPacks } from "./open-packs.js";
 import { PresenceOrder } from "./presence-order.js";
 import { fingerprintOf, Repeats } from "./repeats.js";
 import { Replay } from "./replay.js";
@@ -62,6 +66,7 @@ export class Inbox {
   readonly pages: RetainedPages;
   readonly notices: Notices;
   readonly repeats: Repeats;
+  readonly packs: OpenPacks;
   readonly live: LiveBuffer;
   private readonly replay: Replay;
   private readonly presence: PresenceOrder;
@@ -76,21 +81,28 @@ export class Inbox {
     this.pages = new RetainedPages(state);
     this.notices = new Notices(state, () => this.taken + this.buffer.length);
     this.repeats = new Repeats(state);
+    this.packs = new OpenPacks(state);
     this.live = new LiveBuffer(context);
     this.replay = new Replay(state);
     this.presence = new PresenceOrder(state);
   }
 
-  /** The last position delivered. A SUB counts even if its retained message is still buffered. */
+  /** The last position delivered. A SUB counts without its retained message, and a pack from its first message. */
   get deliveredPosition(): number {
     const first = this.buffer[0]?.entry;
     if (!first) return this.cursor.received;
     if (first.epoch !== this.cursor.epoch) return this.cursor.position;
-    return first.isRetained ? first.position : first.position - 1;
+    return first.isRetained || this.packs.givenOf(first) ? first.position : first.position - 1;
   }
 
+  /** A pack counts as one. */
   get unacknowledged(): number {
     return this.cursor.ahead.length + this.pages.unacknowledged;
+  }
+
+  get unacknowledgedMessages(): number {
+    const first = this.cursor.ahead[0];
+    return this.cursor.messagesAhead - (first ? this.packs.ackedOf(first) : 0) + this.pages.unacknowledged;
   }
 
   /** Whether an entry of an earlier session is unacknowledged. With a resume token, the cursor does not show that. */
@@ -194,16 +206,28 @@ export class Inbox {
     const replayed = this.replay.recall(item.slot, item.n);
     const entry = replayed ?? new Entry(item.slot, item.n, item.body.length);
     const buffered = { entry, item, isOwn: this.isOwn(item) };
-    if (!replayed) {
-      if (this.token.isGranted && isMessage(item.kind)) entry.fingerprint = fingerprintOf(item);
-      if (item.kind === Kind.sub) entry.number = item.number;
-      entry.isAcked = entry.isSkipped = this.needsNoDelivery(buffered);
-      if (!entry.isAcked) this.buffer.push(buffered);
-    }
     entry.position = position;
     entry.epoch = this.cursor.epoch;
-    this.cursor.ahead.push(entry);
+    entry.count = item.count;
+    this.cursor.add(entry);
+    if (!replayed) {
+      if (isPack(item)) entry.pack = this.packs.identify(item);
+      if (this.token.isGranted && isMessage(item.kind)) entry.fingerprint = entry.pack ?? fingerprintOf(item);
+      if (item.kind === Kind.sub) entry.number = item.number;
+      entry.isAcked = entry.isSkipped = this.needsNoDelivery(buffered);
+      if (entry.isAcked) return buffered;
+      if (entry.pack) this.bufferPack(buffered);
+      else this.buffer.push(buffered);
+    }
     return buffered;
+  }
+
+  private bufferPack({ entry, item: pack, isOwn }: Buffered): void {
+    const given = this.packs.givenOf(entry);
+    unpack(pack).forEach((item, index) => {
+      const behind = pack.count - 1 - index;
+      if (!behind || index >= given) this.buffer.push({ entry: behind ? entry.part(behind) : entry, item, isOwn });
+    });
   }
 
   private needsNoDelivery({ entry, item, isOwn }: Buffered): boolean {
@@ -249,6 +273,7 @@ export class Inbox {
       else if (this.admit(next)) {
         entry.delivery = ++this.deliveries;
         this.delivered.push(entry);
+        this.packs.delivered(entry);
         return { type: "item", number: entry.delivery, ...next };
       }
     }
@@ -270,9 +295,11 @@ export class Inbox {
   }
 
   private skipExpired({ entry, item }: Buffered): void {
+    if (entry.behind) return; // the rest of its pack follows at once
     entry.delivery = this.deliveries;
     entry.isSkipped = true;
-    entry.fingerprint = null;
+    // If the start of a pack was delivered, a resend that expires a little later must not bring that again.
+    if (!this.packs.givenOf(entry)) entry.fingerprint = null;
     if (item.isPlaceholder && !entry.isRetained) entry.size = ACK_BYTES; // the window counts the omitted body
     this.delivered.push(entry);
     if (this.delivered.length === 1 && !this.notices.hasUnacknowledged) this.acknowledge(entry.delivery);
@@ -288,6 +315,7 @@ export class Inbox {
       if (entry.transfer) this.pages.acknowledge(entry.transfer, entry.isRetained ? entry.number : 0, entry.size);
       if (entry.presence) this.presence.acknowledged(entry.presence);
       this.repeats.acknowledged(entry);
+      this.packs.acknowledged(entry);
       if (token.isValid) {
         if (!entry.isSettled) token.ackedSub = entry.number;
       } else if (!entry.isUnrepeatable) {

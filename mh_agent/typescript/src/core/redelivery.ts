@@ -3,6 +3,7 @@
  *
  * The messages of one origin arrive in order, so one mark per slot covers all that were given. Before the first message
  * that the saved marks do not cover, they are raised over the whole buffer. The end of a session saves the exact marks.
+ * A mark is a rank, as in `Entry`. It is stored as its entry's `n`, and the number of unread messages in that pack.
  *
  * An incarnation that replaces an older one is in doubt about all messages, until its backlog has arrived. With a
  * resume token, the station's `past` covers that backlog. It also replaces the marks at another station, which may know
@@ -10,8 +11,9 @@
  */
 
 import { Kind, type Vector } from "../wire/frames.js";
+import { PACK_MESSAGES_MAX } from "../wire/packs.js";
 import { BacklogMark } from "./backlog.js";
-import type { Entry } from "./entry.js";
+import { type Entry, rankOf } from "./entry.js";
 import type { Host } from "./host.js";
 import type { Delivery } from "./inbox.js";
 import { raise, raised } from "./resume-token.js";
@@ -34,11 +36,13 @@ export class Redelivery {
     private readonly host: Host,
     private lastStation: number,
   ) {
-    const stored = host.context.state.cell("given", () => ({
-      marks: this.ahead.length ? raised(this.given, this.ahead) : this.unacknowledged(this.given),
-      isInDoubt: this.isInDoubt,
-    }));
-    this.inherited = stored?.marks ?? [];
+    const stored = host.context.state.cell("given", () => {
+      const ranks = this.ahead.length ? raised(this.given, this.ahead) : this.unacknowledged(this.given);
+      const marks = ranks.map((rank) => Math.ceil(rank / PACK_MESSAGES_MAX));
+      const unread = marks.map((n, slot) => rankOf(n) - (ranks[slot] ?? 0));
+      return { marks, isInDoubt: this.isInDoubt, ...(unread.some(Boolean) && { unread }) };
+    });
+    this.inherited = stored?.marks.map((n, slot) => rankOf(n) - (stored.unread?.[slot] ?? 0)) ?? [];
     this.given = [...this.inherited];
     this.isInDoubt = stored?.isInDoubt ?? false;
   }
@@ -53,21 +57,21 @@ export class Redelivery {
     const { entry, item } = delivery;
     // A retained message is outside the order of its origin. It is new if its SUB is.
     if (entry.isRetained) return entry.epoch !== this.freshSub?.epoch || entry.position !== this.freshSub.position;
-    const isRepeated = entry.n <= (this.given[entry.slot] ?? 0);
-    raise(this.given, entry.slot, entry.n);
-    if (!isRepeated && entry.n > (this.ahead[entry.slot] ?? 0)) this.ahead = this.coveringBuffer();
+    const isRepeated = entry.rank <= (this.given[entry.slot] ?? 0);
+    raise(this.given, entry.slot, entry.rank);
+    if (!isRepeated && entry.rank > (this.ahead[entry.slot] ?? 0)) this.ahead = this.coveringBuffer();
     if (item.kind === Kind.sub) this.freshSub = isRepeated || this.isInDoubt ? null : entry;
     return isRepeated || this.isInDoubt || this.hasOrphans;
   }
 
   /** `hasJoined` means that the stations know an older incarnation of this host. */
   sessionOpened(session: Session, station: number, hasJoined: boolean): void {
-    const past = session.welcome.grant?.past;
+    const past = session.welcome.grant?.past.map(rankOf);
     this.inherited = this.unacknowledged(this.inherited);
     this.isInDoubt ||= hasJoined;
     if (past) {
-      this.inherited = this.inherited.map((n, slot) => {
-        if (n <= (past[slot] ?? 0)) return n;
+      this.inherited = this.inherited.map((rank, slot) => {
+        if (rank <= (past[slot] ?? 0)) return rank;
         this.hasOrphans = true;
         this.given[slot] = past[slot] ?? 0;
         return past[slot] ?? 0;
@@ -102,11 +106,13 @@ export class Redelivery {
 
   private coveringBuffer(): Vector {
     const marks = [...this.given];
-    for (const { entry } of this.host.inbox.buffer) if (!entry.isRetained) raise(marks, entry.slot, entry.n);
+    for (const { entry } of this.host.inbox.buffer) if (!entry.isRetained) raise(marks, entry.slot, entry.rank);
     return marks;
   }
 
   private unacknowledged(marks: Vector): Vector {
-    return marks.map((n, slot) => (n > (this.host.inbox.cursor.seen.get(slot) ?? 0) ? n : 0));
+    const { cursor, packs } = this.host.inbox;
+    const acked = (slot: number) => Math.max(rankOf(cursor.seen.get(slot) ?? 0), packs.ackedRanks[slot] ?? 0);
+    return marks.map((rank, slot) => (rank > acked(slot) ? rank : 0));
   }
 }

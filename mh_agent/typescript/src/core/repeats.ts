@@ -17,6 +17,11 @@ export function fingerprintOf(item: Item): string {
   return `${item.incarnation32}/${item.number}/${crc32(item.body, crc32(encodeText(item.topic)))}/${item.sender}`;
 }
 
+/** Return the part of a fingerprint that a placeholder shares with its message. */
+export function withoutChecksum(fingerprint: string): string {
+  return fingerprint.replace(/^(\d+\/\d+)\/\d+/, "$1");
+}
+
 export class Repeats {
   private readonly unstable: Table<string, MessageId>;
   private orphans = new Map<string, MessageId>();

@@ -23,7 +23,7 @@ import type { Outgoing } from "./outbox.js";
 import { ACK_BYTES, FRAME_OVERHEAD, ITEM_OVERHEAD, MS, NEVER, SECOND, WINDOW_EXCESS } from "./settings.js";
 import { Uplink } from "./uplink.js";
 
-const ACK_ENTRIES = 256;
+const ACK_MESSAGES = 256;
 const ACK_DELAY = SECOND;
 /** An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange. */
 const ACK_WITH_DATA_INTERVAL = 100 * MS;
@@ -292,10 +292,10 @@ export class Session {
     if (listing.due > this.query) this.probe();
     const { now } = context;
     const { epoch, windowEntries } = this.welcome;
-    const { entries, bytes } = inbox.cursor.unreported;
+    const { messages, bytes } = inbox.cursor.unreported;
     const windowBytes = this.options?.windowBytes;
     const isFilling =
-      entries >= Math.min(ACK_ENTRIES, Math.max(1, windowEntries >> 2)) ||
+      messages >= Math.min(ACK_MESSAGES, Math.max(1, windowEntries >> 2)) ||
       bytes >= Math.min(ACK_BYTES, (windowBytes ?? NEVER) / 4);
     const goesWithData = this.uplink.hasSent && now >= this.ackWithDataAt;
     this.uplink.hasSent = false;
@@ -313,7 +313,7 @@ export class Session {
 
   private get hasUnreported(): boolean {
     const { cursor, token } = this.host.inbox;
-    return cursor.unreported.entries > 0 || token.isUnreported;
+    return cursor.unreported.messages > 0 || token.isUnreported;
   }
 
   private report(type: "ack" | "ping", login = EMPTY): void {

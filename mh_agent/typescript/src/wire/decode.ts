@@ -19,6 +19,7 @@ import {
   type Skipped,
   type Station,
 } from "./frames.js";
+import { checkPack, isPack, PACK_MESSAGES_MAX } from "./packs.js";
 
 const SLOT_MAX = 1023;
 
@@ -29,6 +30,7 @@ const counter = integer(0, 2 ** 40 - 1);
 const uint32 = integer(0, 2 ** 32 - 1);
 const body = bytes(0, BODY_BYTES_MAX);
 const proof = bytes(0, 64);
+const count = integer(1, PACK_MESSAGES_MAX);
 const counters = list(counter);
 /** The agent stores vectors and returns them in HELLO, which every station would refuse with a longer one. */
 const vector: typeof counters = (value) => {
@@ -62,7 +64,7 @@ const item = record((e): Item => {
     body: e.next(body),
   };
   const hasTopic = start.kind >= Kind.topic;
-  return {
+  const whole = {
     ...start,
     topic: hasTopic ? e.next(text) : "",
     hlc: hasTopic ? e.next(natural) : 0,
@@ -70,7 +72,10 @@ const item = record((e): Item => {
     time: e.optional(natural, 0),
     expires: e.optional(natural, 0),
     isPlaceholder: e.optional(flag, false),
+    count: e.optional(count, 1),
   };
+  if (isPack(whole)) checkPack(whole);
+  return whole;
 });
 
 function readMsg(e: Elements): Msg {

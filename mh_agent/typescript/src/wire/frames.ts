@@ -63,6 +63,8 @@ export interface Item extends Content {
   time: number;
   expires: number;
   isPlaceholder: boolean;
+  /** The number of messages that it stands for; see packs.ts. */
+  count: number;
 }
 
 export interface ResumeToken {
