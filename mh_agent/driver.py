@@ -44,7 +44,7 @@ from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.lifetimes import Instant
 from roamcast.middleware.mobile_host.redelivery import UNKNOWN_BOOT
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import Queued
+from roamcast.middleware.mobile_host.state import Queued, QueuedMany
 from roamcast.middleware.model.fragments import Fragment
 from roamcast.middleware.model.host_frames import DownFrame, Reset, Uack, Welcome
 from roamcast.middleware.model.settings import SECOND
@@ -336,7 +336,7 @@ class Driver:
         if error is None:
             return has_added
         facts = [fact for effect in effects if isinstance(effect, do.Save) for fact in effect.facts]
-        withdrawn = [fact.number for fact in facts if submits and isinstance(fact, Queued)]
+        withdrawn = [fact.number for fact in facts if submits and isinstance(fact, Queued | QueuedMany)]
         # The caller is about to learn that its messages were not sent, and may repeat the call. If they stayed in the
         # outbox, the next session would send them too.
         if withdrawn:

@@ -118,7 +118,7 @@ class Sender:
                     core.keys.add(one.digest, numbers)
                 accepted.append((one, numbers))
 
-        size = sum(len(payload) for one in group for payload in one.payloads)
+        size = sum([sum(map(len, one.payloads)) for one in group])
         try:
             self._driver.tick(queue, submits=True, size=size)
         except AgentClosed as error:  # which includes StateWriteError
@@ -152,12 +152,11 @@ class Sender:
     def new_receipts(self, numbers: range) -> list[Receipt]:
         """Count messages that were just queued, and return their receipts. The caller holds the lock."""
         self._submitted += len(numbers)
-        return [self._new_receipt(number) for number in numbers]
-
-    def _new_receipt(self, number: int) -> Receipt:
-        receipt = Receipt(self.wait_for_station, number, "pending", "", self._driver.key_of(number), self._driver.watch)
-        self._driver.receipts.add(receipt)
-        return receipt
+        wait, watch, (name, incarnation32, _) = self.wait_for_station, self._driver.watch, self._driver.key_of(0)
+        receipts = [Receipt(wait, number, "pending", "", (name, incarnation32, number), watch) for number in numbers]
+        for receipt in receipts:
+            self._driver.receipts.add(receipt)
+        return receipts
 
     def flush_condition(self) -> Callable[[], bool]:
         """Return a test for whether the messages queued so far have left the outbox.

@@ -35,6 +35,7 @@ from roamcast.middleware.mobile_host.state import (
     Fact,
     Given,
     Queued,
+    QueuedMany,
     Stamped,
     Unparked,
     from_plain,
@@ -182,7 +183,8 @@ class StateLog:
             self._store.append(record)
         except NoRoom as error:
             self.error, self._missed, self.is_low_on_space = error, list(facts), True
-            if any(type(fact) is Queued for fact in facts) or not self.repair():  # the caller may withdraw messages
+            may_be_withdrawn = any(isinstance(fact, Queued | QueuedMany) for fact in facts)
+            if may_be_withdrawn or not self.repair():
                 raise
             return
         except Exception as error:
@@ -244,7 +246,7 @@ class StateLog:
         self._current.highest = first - 1
         self._current.highest_sent = min(self._current.highest_sent, first - 1)
         if self._missed is not None:  # the tick of a submission stamps and packs nothing without its own messages
-            own = Queued | Stamped | Expiring | Keyed | Packed
+            own = Queued | QueuedMany | Stamped | Expiring | Keyed | Packed
             self._missed = [fact for fact in self._missed if not isinstance(fact, own)]
 
     def repair(self) -> bool:

@@ -269,7 +269,7 @@ class Outbox:
         removed = []
         for number in leading(self.entries, upto):
             entry = self.entries.pop(number)
-            if entry.is_placeholder:
+            if not entry.body and entry.is_placeholder:
                 continue
             removed.append(number)
             self._size -= len(entry.body)

@@ -28,7 +28,16 @@ from roamcast.middleware.mobile_host.outbox import Outbox
 from roamcast.middleware.mobile_host.outcomes import Outcomes
 from roamcast.middleware.mobile_host.ping_barrier import PingBarrier
 from roamcast.middleware.mobile_host.settings import AgentSettings
-from roamcast.middleware.mobile_host.state import Acked, AgentImage, OutboxTrimmed, Queued, Sent, Stamped, Welcomed
+from roamcast.middleware.mobile_host.state import (
+    Acked,
+    AgentImage,
+    OutboxTrimmed,
+    Queued,
+    QueuedMany,
+    Sent,
+    Stamped,
+    Welcomed,
+)
 from roamcast.middleware.mobile_host.timestamps import Timestamps
 from roamcast.middleware.model import packs
 from roamcast.middleware.model.fragments import Fragment
@@ -517,9 +526,10 @@ class Session:
         """Queue messages and, in an open session, send them. See `AgentCore.submit_many`."""
         numbers = self.outbox.extend(to, payloads, self.inbox.delivered_position, kind, lifetime)
         entries = self.outbox.entries
-        for number in numbers:
-            entry = entries[number]
-            self._effects.save(Queued(number, to, entry.body, self.is_open, entry.kind))
+        if len(numbers) == 1:
+            self._effects.save(Queued(numbers[0], to, payloads[0], self.is_open, entries[numbers[0]].kind))
+        elif numbers:
+            self._effects.save(QueuedMany(numbers[0], to, tuple(payloads), self.is_open, entries[numbers[0]].kind))
         if lifetime is not None and numbers:
             self._effects.save(Expiring(numbers[0], numbers[-1], lifetime))
         if self.is_open and numbers:

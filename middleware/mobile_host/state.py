@@ -7,7 +7,7 @@ reordered.
     fact                durable before
     NewIncarnation      its first HELLO
     Epoch               its HELLO; otherwise a delayed HELLO from before a crash could pass for a newer one
-    Queued              its DATA, and before the application's call returns
+    Queued, QueuedMany  their DATA, and before the application's call returns
     Sent                the DATA of every number that it covers
     Welcomed            the first ACK of the session
     Acked               the ACK, PING, HELLO or SEEN that reports it, and before `ack` returns
@@ -29,9 +29,10 @@ optional_facts.py has the facts without a tag of their own.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import struct
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, fields
-from itertools import starmap, takewhile
+from itertools import accumulate, pairwise, repeat, starmap, takewhile, zip_longest
 from typing import Any, Final, cast
 
 from roamcast.middleware.mobile_host import optional_facts
@@ -119,6 +120,17 @@ class Queued:
     """Whether it may be sent at once. Otherwise a `Sent` fact precedes its DATA."""
     kind: int = 0
     """As in TopicData; 0 for a broadcast or a direct message."""
+
+
+@dataclass(frozen=True, slots=True)
+class QueuedMany:
+    """The `Queued` facts of several messages of one call, with consecutive numbers from `number` on."""
+
+    number: int
+    to: str | None
+    bodies: Sequence[bytes]
+    sent: bool
+    kind: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -287,6 +299,7 @@ Fact = (
     | Given
     | Failed
     | Unfinished
+    | QueuedMany
     | OptionalFact
 )
 
@@ -311,6 +324,7 @@ _FACTS: Final[tuple[type[Any], ...]] = (
     Given,
     Failed,
     Unfinished,
+    QueuedMany,
 )
 """A fact's tag on disk is its index here: append only."""
 
@@ -323,21 +337,36 @@ def to_plain(fact: Fact) -> list[Any]:
     """Return a fact's tag and field values.
 
     The payload of Queued is stored as its body and, last, its properties. Those and a default `kind` are omitted if
-    possible.
+    possible. QueuedMany has all bodies in one string and all properties in another, each after a string of their sizes.
     """
     if type(fact) is Queued:
         properties, body = payloads.split(fact.body)
         plain = [_QUEUED_TAG, fact.number, fact.to, body, fact.sent]
         return [*plain, fact.kind, properties] if properties else [*plain, fact.kind] if fact.kind else plain
+    if type(fact) is QueuedMany:
+        is_bare = payloads.MARKER not in b"".join(fact.bodies)
+        headers, bodies = ((), fact.bodies) if is_bare else zip(*map(payloads.split, fact.bodies), strict=True)
+        return [_FIELDS[QueuedMany][0], fact.number, fact.to, fact.sent, fact.kind, *_joined(bodies), *_joined(headers)]
     if (layout := _FIELDS.get(type(fact))) is None:
         return [_ACKED_TAG, *optional_facts.pack(cast(OptionalFact, fact))]
     tag, names = layout
     return [tag, *[getattr(fact, name) for name in names]]
 
 
+def _joined(parts: Sequence[bytes]) -> tuple[bytes, bytes]:
+    return struct.pack(f">{len(parts)}I", *map(len, parts)), b"".join(parts)
+
+
+def _parts(sizes: bytes, joined: bytes) -> list[bytes]:
+    ends = list(accumulate((int.from_bytes(sizes[at : at + 4]) for at in range(0, len(sizes), 4)), initial=0))
+    if ends[-1] != len(joined):
+        raise ValueError("the sizes of queued messages do not match their bodies")
+    return [joined[start:end] for start, end in pairwise(ends)]
+
+
 def leading(numbers: Iterable[int], upto: int) -> list[int]:
     """Return those of the ascending `numbers` that do not exceed `upto`."""
-    return list(takewhile(lambda number: number <= upto, numbers))
+    return list(takewhile(upto.__ge__, numbers))
 
 
 def shorten_packs(packs: dict[int, int], highest: int) -> None:
@@ -379,6 +408,11 @@ def from_plain(plain: Any) -> Fact:
     if _FACTS[tag] is Failed:
         incarnation32, number, state, reason, became = values
         return Failed(incarnation32, number, state, reason, tuple(became))
+    if _FACTS[tag] is QueuedMany:
+        number, to, sent, kind, *strings = values
+        pairs = zip_longest(_parts(*strings[:2]), _parts(*strings[2:]), fillvalue=b"")
+        bodies = tuple(_queued(0, to, body, sent, kind, headers).body for body, headers in pairs)
+        return QueuedMany(number, to, bodies, sent, kind)
     fact: Fact = _queued(*values) if _FACTS[tag] is Queued else _FACTS[tag](*values)
     return fact
 
@@ -488,6 +522,12 @@ class AgentImage:
                 self.given, self.unread = fact, ()
             case PackAcked():
                 optional_facts.update_open_packs(self.open_packs, fact)
+            case QueuedMany(first, to, bodies, sent, kind):
+                numbers = range(first, first + len(bodies))
+                self.outbox.update(zip(numbers, zip(repeat(to), bodies, repeat(kind), strict=False), strict=True))
+                for number in numbers if self.lifetimes else ():
+                    self.lifetimes.pop(number, None)
+                self.apply(Queued(numbers[-1], to, bodies[-1], sent, kind))
             case Packed():
                 self.packs[fact.first] = fact.last
             case OutboxTrimmed():
@@ -667,8 +707,10 @@ class AgentImage:
             self.ended.pop(sub, None)
 
     def _trim(self, upto: int) -> None:
-        for number in leading(self.outbox, upto):
+        numbers = leading(self.outbox, upto)
+        for number in numbers:
             del self.outbox[number]
+        for number in numbers if self.timestamps or self.lifetimes else ():
             self.timestamps.pop(number, None)
             self.lifetimes.pop(number, None)
         for first in leading(self.packs, upto):

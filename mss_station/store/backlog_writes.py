@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from roamcast.middleware.model.backlog import NOBODY, BacklogEntry, is_asking
-from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, Kind
+from roamcast.middleware.model.rows import FAMILIES_FROM, HOST_BITS, KIND_MASK, Kind
 from roamcast.mss_station.store import columns, inventory
 from roamcast.mss_station.store.backlog import disagreement
 from roamcast.mss_station.store.checksums import Values
@@ -24,7 +24,7 @@ from roamcast.mss_station.store.tables import BACKLOG, MESSAGE
 ENTRIES_PER_INSERT: Final = 32
 """Bounds the memory for payloads that are read back from the log."""
 _UP_TO: Final = "FROM backlog INDEXED BY backlog_by_audience WHERE audience = ? AND position <= ?"
-LISTED: Final = f"position, id, timestamp > 0 AND kind = {Kind.MAIL:d} AND audience < {NOBODY}"
+LISTED: Final = f"position, id, timestamp > 0 AND kind & {KIND_MASK} = {Kind.MAIL:d} AND audience < {NOBODY}"
 """The columns of an entry in `Queues`."""
 TRIMMED: Final = f"SELECT {LISTED} {_UP_TO} AND checksum IS NOT NULL"
 TRIM: Final = f"DELETE {_UP_TO}"

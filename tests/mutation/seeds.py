@@ -10,8 +10,8 @@ from tests.mutation.runs import SINGLE_ITEM, Kill, Survivor
 
 # ---- options ----
 
-NO_FAMILY = {"family": 0.0, "catch_up": 0}
-"""Only ordinary topics are used, and a station starts with its whole configuration."""
+NO_FAMILY = {"family": 0.0, "catch_up": 0, "packs": 0.0}
+"""Only ordinary topics and single messages are used, and a station starts with its whole configuration."""
 HEADER_ONLY = {"header_bytes": 1, "strips_for_all": True, "copies": 1}
 """Every body of a direct message must be pulled."""
 TOKENLESS = {**NO_FAMILY, "tokenless": 1.0, "upgrades": False, "header_bytes": 0}

@@ -15,6 +15,7 @@ from roamcast.middleware.mobile_host.state import (
     NewIncarnation,
     OutboxTrimmed,
     Queued,
+    QueuedMany,
     Sent,
     Stations,
     SubsEnded,
@@ -24,6 +25,7 @@ from roamcast.middleware.mobile_host.state import (
     from_plain,
     to_plain,
 )
+from roamcast.middleware.model import payloads
 
 
 def image_of(*facts) -> AgentImage:
@@ -154,3 +156,15 @@ def test_snapshot_makes_an_equal_image(more):
     copy = image_of(*old, *image.snapshot())
     assert copy == image
     assert list(copy.late) == list(image.late)
+
+
+@pytest.mark.parametrize(
+    "bodies", [(b"", bytes(70_000)), (b"a", payloads.join(b"h", b"b"), payloads.join(b"", payloads.MARKER))]
+)
+@pytest.mark.parametrize("sent", [False, True])
+def test_the_messages_of_one_call_are_stored_as_if_one_by_one(bodies, sent):
+    together, singly = AgentImage(), AgentImage()
+    together.apply(from_plain(to_plain(QueuedMany(1, "t", bodies, sent, 8))))
+    for number, body in enumerate(bodies, 1):
+        singly.apply(Queued(number, "t", body, sent, 8))
+    assert together.snapshot() == singly.snapshot()

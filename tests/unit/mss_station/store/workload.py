@@ -213,6 +213,7 @@ class Workload:
             size=len(item),
             position=None,
             lean=is_header_only,
+            count=rng.choice((1, 1, 2, 128)),
         )
 
     def put_body(self) -> Write | None:
@@ -312,7 +313,7 @@ class Workload:
     def item(self, slot: int, n: int) -> SpoolItem:
         """Return a spool item for a stored entry, whose payload is either supplied or copied from the entry."""
         item = self.bytes_of[slot, n]
-        return SpoolItem(slot, n, item if self.rng.random() < 0.5 else None, len(item))
+        return SpoolItem(slot, n, item if self.rng.random() < 0.5 else None, len(item), count=1 + n % 3)
 
     def put_items(self) -> Write | None:
         """Retain a message whose log entry is collected soon or at once."""
