@@ -79,8 +79,8 @@ class Message(_WithBody):
         body: The payload. On a topic, an empty body may mean that the retained message was cleared.
         own: Whether this host sent the message. A sender receives its own broadcasts, in their place in the order.
         mail: Whether it is a direct message to this host.
-        id: The slot of the station that accepted the message, and its sequence number there. It is the same at every
-            host, unless the message was resent in a failover; see `key`.
+        id: The slot of the station that accepted the message, and a number that is unique there, but gives no order. It
+            is the same at every host, unless the message was resent in a failover; see `key`.
         topic: The topic, or None for a broadcast or a direct message.
         retained: Whether it is the topic's retained message, delivered because this host subscribed. It may be older
             than messages that were already received.

@@ -32,7 +32,7 @@ COUNTERS: Final = {
     "messages_refused": "Durable messages that this station has refused for good.",
     "messages_discarded": "Waiting messages that this station has discarded, counted for each recipient.",
     "messages_replicated": "Durable messages of other stations' hosts that this station has stored.",
-    "deliveries": "Stream entries sent to hosts, counted for each recipient and including retransmissions.",
+    "deliveries": "Messages and other events sent to hosts, counted for each recipient and including retransmissions.",
     "commits_failed": "Transactions that were rolled back, and failed reads of the store.",
     "uploads_failed": "Failed uploads of the delivery log.",
     "wakeups": "Reports about absent hosts that the wake-up webhook has accepted.",
@@ -132,7 +132,7 @@ def _storage(snapshot: Snapshot) -> Iterator[Metric]:
     yield _gauge("log_entries", "Entries in the message log.", storage.log_entries)
     yield _gauge("log_bytes", "Size of the entries in the message log.", storage.log_bytes)
     yield _gauge("unreplicated_entries", "Own log entries that some peer has not stored.", storage.unreplicated)
-    yield _gauge("backlog_entries", "Entries kept on disk for absent hosts and stations.", storage.backlog_entries)
+    yield _gauge("backlog_entries", "Messages and other entries kept on disk for absent hosts and stations.", storage.backlog_entries)
     yield _gauge("backlog_bytes", "Size of the backlog's entries.", storage.backlog_bytes)
     yield _gauge("unread_mails", "Station mail in this station's inbox.", storage.mail_unread)
     yield _gauge("database_bytes", "Size of station.db.", storage.database_bytes)

@@ -120,6 +120,8 @@ KILLS = (
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
     Kill("agent-disk:Queued", "mixed", 5, "state lost", NO_FAMILY),
     Kill("agent-late:Queued", "mixed", 19, "order", NO_FAMILY),
+    Kill("agent-disk:Packed", "failover", 11, "twice"),
+    Kill("agent-disk:PackAcked", "mixed", 1, "twice", {"packs": 0.5, "lazy": 1.0, "kills_count": 12}),
     Kill("agent-disk:Sent", "mixed", 9, "state lost", NO_FAMILY),
     Kill("agent-disk:Acked", "mixed", 6, "state lost", NO_FAMILY),
     Kill("agent-late:Acked", "mixed", 14, "state lost", NO_FAMILY),

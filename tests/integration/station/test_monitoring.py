@@ -17,6 +17,7 @@ from playwright.sync_api import expect
 from prometheus_client.parser import text_string_to_metric_families
 
 from examples.support.ports import free_port
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.host_frames import Data, Uack
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.mss_station.cli import main
@@ -171,6 +172,18 @@ def test_a_stuck_loop_fails_both_probes(make_group: MakeGroup, run: Run, monkeyp
 
 
 # ---- metrics ----
+
+
+def test_metrics_count_each_message_of_a_pack(make_group: MakeGroup) -> None:
+    group, port = make_group(1), free_port()
+    credentials = [group.enrol(name) for name in ("annabel", "robert")]
+    await_reason(group.start("s1", http=f"127.0.0.1:{port}"), port, None)
+    ann, bob = (attach(group, credential) for credential in credentials)
+    ann.send(Data(1, 5, ann.at, "robert", packs.pack([b"x"] * 5), count=5))
+    ann.send(Data(1, 8, ann.at, "nobody", packs.pack([b"x"] * 3), count=3))
+    bob.next_entries()
+    names = [(f"roamcast_{name}_total",) for name in ("messages_accepted", "messages_refused", "deliveries")]
+    until(lambda: list(map(scrape(port).get, names)) == [5, 3, 8], "the messages and the refusals are counted")
 
 
 def test_metrics_count_messages_and_name_no_host(make_group: MakeGroup) -> None:

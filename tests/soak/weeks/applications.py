@@ -54,7 +54,9 @@ class Applications:
             if rng.random() < 0.2:
                 rng.choice((agent.subscribe, agent.unsubscribe))(TOPICS[1])
             self.stored(agent.send(rng.choice(list(self._installations)), "direct"))
-            self.stored(agent.publish(rng.choice(TOPICS), "on a topic"))
+            topic = rng.choice(TOPICS)
+            for receipt in agent.broadcast_many(["on a topic"] * (1 + len(self._sent) % 3), topic):
+                self.stored(receipt)
         last = [self.stored(agent.broadcast("last")).key for agent in agents]
         for agent in agents:
             self._receive(agent, set(last))
