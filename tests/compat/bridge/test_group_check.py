@@ -25,7 +25,10 @@ FROM roamcast.state AS s
 @pytest.fixture
 def backend(released_code: Path, database: str, tmp_path: Path) -> Iterator[Backend]:
     """A backend whose schema the release has used. The station's backup is older than its first session."""
-    with LocalGroup(proxies=False) as group, Deployment(tmp_path, released_code) as released:
+    with (
+        LocalGroup(proxies=False, settings={"lowest-agent-version": "0.6.0"}) as group,
+        Deployment(tmp_path, released_code) as released,
+    ):
         backend = Backend(group, database, tmp_path, "office")
         with backend.cleanup:
             station_command("backup", group.station("s1").directory, tmp_path / "s1.backup")

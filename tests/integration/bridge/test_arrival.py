@@ -40,8 +40,9 @@ def webhook():
 
 
 @pytest.fixture(scope="module")
-def group(webhook):
-    group = LocalGroup(3, relay=True)
+def group(request, webhook):
+    """The group. A test with a released agent passes that release as the parameter."""
+    group = LocalGroup(3, relay=True, settings={"lowest-agent-version": getattr(request, "param", "0.7.0")})
     for station in group.stations:
         with (station.directory / "station.toml").open("a") as file:
             file.write(f'\n[wakeup]\nurl = "http://127.0.0.1:{webhook.server_port}/"\n')
@@ -200,6 +201,7 @@ def test_a_sender_that_may_not_see_presence_is_refused(dispatcher, other, group)
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("group", ["0.6.0"], indirect=True)
 def test_a_released_python_agent_gives_marks_and_does_not_get_the_header(dispatcher, group, released_code):  # noqa: F811
     host = dispatcher.new_host()
     with Deployment(group.directory / "hosts", released_code) as released:
@@ -217,7 +219,7 @@ def test_a_released_python_agent_gives_marks_and_does_not_get_the_header(dispatc
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["current", "released"])
+@pytest.mark.parametrize(("version", "group"), [("current", "0.7.0"), ("released", "0.6.0")], indirect=["group"])
 def test_a_typescript_agent_gives_marks_and_does_not_get_the_header(dispatcher, group, tmp_path, version):
     host, package = dispatcher.new_host(), built() if version == "current" else unpack_package(tmp_path / "package")
     with ExitStack() as cleanup:
