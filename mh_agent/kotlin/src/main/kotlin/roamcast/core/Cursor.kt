@@ -18,8 +18,12 @@ internal class Cursor(state: State) {
     /** The session's entries after the cursor, in order of position. */
     val ahead = ArrayDeque<Entry>()
 
-    /** The entries that the cursor has passed since the last ACK, PING or HELLO. */
-    var unreportedEntries = 0
+    /** The number of messages in them. */
+    var messagesAhead = 0
+        private set
+
+    /** The messages that the cursor has passed since the last ACK, PING or HELLO. */
+    var unreportedMessages = 0
         private set
     var unreportedBytes = 0L
         private set
@@ -47,19 +51,26 @@ internal class Cursor(state: State) {
         received = at
         isFrozen = false
         ahead.clear()
+        messagesAhead = 0
         report()
+    }
+
+    fun add(entry: Entry) {
+        ahead += entry
+        messagesAhead += entry.count
     }
 
     /** Returns the position for a frame. */
     fun report(): Long {
-        unreportedEntries = 0
+        unreportedMessages = 0
         unreportedBytes = 0
         return position
     }
 
     /** Moves past the acknowledged entries, and calls [passed] for each. */
     fun advance(passed: (Entry) -> Unit) = ahead.removeWhile({ it.isSettled && !isFrozen }) { entry ->
-        unreportedEntries++
+        messagesAhead -= entry.count
+        unreportedMessages += entry.count
         unreportedBytes += entry.size
         if (seen.isNotEmpty()) raiseSeen(entry.slot, entry.n)
         passed(entry)

@@ -6,6 +6,8 @@ import roamcast.wire.LiveMsg
 import roamcast.wire.Msg
 import roamcast.wire.RetainedPage
 import roamcast.wire.Welcome
+import roamcast.wire.isPack
+import roamcast.wire.unpack
 
 internal data class Buffered(val entry: Entry, val item: Item, val isOwn: Boolean)
 
@@ -28,6 +30,8 @@ internal sealed interface Delivery {
  *
  * A retained message arrives at the position of its SUB and is outside the order. The cursor passes the SUB when both
  * are acknowledged. An expired message is skipped in its turn, and acknowledged with the delivery before it.
+ *
+ * Each message of a pack is buffered by itself. The last one has the pack's entry, and [OpenPacks] follows the others.
  */
 internal class Inbox(private val context: Context, private val isOwn: (Item) -> Boolean) {
     val buffer = ArrayDeque<Buffered>()
@@ -45,19 +49,24 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
     val pages = RetainedPages(context.state)
     val notices = Notices(context.state) { taken + buffer.size }
     val repeats = Repeats(context.state)
+    val packs = OpenPacks(context.state)
     val live = LiveBuffer(context)
     private val replay = Replay(context.state)
     private val presence = PresenceOrder(context.state)
 
-    /** The last position delivered. A SUB counts even if its retained message is still buffered. */
+    /** The last position delivered. A SUB counts without its retained message, and a pack from its first message. */
     val deliveredPosition: Long
         get() {
             val first = buffer.firstOrNull()?.entry ?: return cursor.received
             if (first.epoch != cursor.epoch) return cursor.position
-            return if (first.isRetained) first.position else first.position - 1
+            return if (first.isRetained || packs.givenOf(first) > 0) first.position else first.position - 1
         }
 
+    /** A pack counts as one. */
     val unacknowledged: Int get() = cursor.ahead.size + pages.unacknowledged
+
+    val unacknowledgedMessages: Int
+        get() = cursor.messagesAhead - (cursor.ahead.firstOrNull()?.let(packs::ackedOf) ?: 0) + pages.unacknowledged
 
     /** Whether an entry of an earlier session is unacknowledged. With a resume token, the cursor does not show that. */
     val hasOlderEntries: Boolean
@@ -155,17 +164,32 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
         val replayed = replay.recall(item.slot, item.n)
         val entry = replayed ?: Entry(item.slot, item.n, item.body.size)
         val buffered = Buffered(entry, item, isOwn(item))
+        entry.position = position
+        entry.epoch = cursor.epoch
+        entry.count = item.count
+        cursor.add(entry)
         if (replayed == null) {
-            if (token.isGranted && item.kind.isMessage) entry.fingerprint = fingerprintOf(item)
+            if (item.isPack) entry.pack = packs.identify(item)
+            if (token.isGranted && item.kind.isMessage) entry.fingerprint = entry.pack ?: fingerprintOf(item)
             if (item.kind == Kind.SUB) entry.number = item.number
             entry.isAcked = needsNoDelivery(buffered)
             entry.isSkipped = entry.isAcked
-            if (!entry.isAcked) buffer += buffered
+            if (entry.isAcked) return buffered
+            if (item.isPack) bufferPack(buffered) else buffer += buffered
         }
-        entry.position = position
-        entry.epoch = cursor.epoch
-        cursor.ahead += entry
         return buffered
+    }
+
+    private fun bufferPack(buffered: Buffered) {
+        val (entry, pack, isOwn) = buffered
+        val given = packs.givenOf(entry)
+        pack.unpack().forEachIndexed { index, item ->
+            val behind = pack.count - 1 - index
+            when {
+                behind == 0 -> buffer += Buffered(entry, item, isOwn)
+                index >= given -> buffer += Buffered(entry.part(behind), item, isOwn)
+            }
+        }
     }
 
     private fun needsNoDelivery(buffered: Buffered): Boolean {
@@ -208,6 +232,7 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
             } else if (admit(entry, item)) {
                 entry.delivery = ++deliveries
                 delivered += entry
+                packs.delivered(entry)
                 return Delivery.OfItem(entry.delivery, entry, item, isOwn)
             }
         }
@@ -230,9 +255,11 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
     }
 
     private fun skipExpired(entry: Entry, item: Item) {
+        if (entry.behind > 0) return // the rest of its pack follows at once
         entry.delivery = deliveries
         entry.isSkipped = true
-        entry.fingerprint = null
+        // If the start of a pack was delivered, a resend that expires a little later must not bring that again.
+        if (packs.givenOf(entry) == 0) entry.fingerprint = null
         if (item.isPlaceholder && !entry.isRetained) entry.size = ACK_BYTES // the window counts the omitted body
         delivered += entry
         if (delivered.size == 1 && !notices.hasUnacknowledged) acknowledge(entry.delivery)
@@ -246,6 +273,7 @@ internal class Inbox(private val context: Context, private val isOwn: (Item) -> 
             entry.transfer?.let { pages.acknowledge(it, if (entry.isRetained) entry.number else 0, entry.size) }
             entry.presence?.let(presence::acknowledged)
             repeats.acknowledged(entry)
+            packs.acknowledged(entry)
             if (token.isValid) {
                 if (!entry.isSettled) token.ackedSub = entry.number
             } else if (!entry.isUnrepeatable) {

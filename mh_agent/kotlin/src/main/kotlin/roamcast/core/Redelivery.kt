@@ -1,6 +1,7 @@
 package roamcast.core
 
 import roamcast.wire.Kind
+import roamcast.wire.PACK_MESSAGES_MAX
 import roamcast.wire.Vector
 
 /**
@@ -8,6 +9,7 @@ import roamcast.wire.Vector
  *
  * The messages of one origin arrive in order, so one mark per slot covers all that were given. Before the first message
  * that the saved marks do not cover, they are raised over the whole buffer. The end of a session saves the exact marks.
+ * A mark is an [Entry.rank]. It is stored as its entry's `n`, and the number of unread messages in that pack.
  *
  * An incarnation that replaces an older one is in doubt about all messages, until its backlog has arrived. With a
  * resume token, the station's `past` covers that backlog. It also replaces the marks at another station, which may know
@@ -30,16 +32,24 @@ internal class Redelivery(private val host: Host, private var lastStation: Int) 
     private var freshSub: Entry? = null
     private var backlog: BacklogMark? = null
 
-    private val savedMarks get() = if (ahead.isEmpty()) unacknowledged(given) else raised(given, ahead)
-
     init {
-        host.context.state.cell("given", save = { mapOf("marks" to savedMarks, "isInDoubt" to isInDoubt) }) {
-            fields("marks", "isInDoubt") {
-                inherited = vector()
+        host.context.state.cell("given", ::stored) {
+            fields("marks", "isInDoubt", added = listOf("unread")) {
+                val marks = vector()
                 isInDoubt = flag()
+                val unread = optional(emptyList()) { vector() }
+                inherited = marks.mapIndexed { slot, n -> rankOf(n) - unread.at(slot) }
             }
         }
         given.addAll(inherited)
+    }
+
+    private fun stored(): Map<String, Any> {
+        val ranks = if (ahead.isEmpty()) unacknowledged(given) else raised(given, ahead)
+        val marks = ranks.map { (it + PACK_MESSAGES_MAX - 1) / PACK_MESSAGES_MAX }
+        val record = mapOf("marks" to marks, "isInDoubt" to isInDoubt)
+        if (ranks.all { it % PACK_MESSAGES_MAX == 0L }) return record
+        return record + ("unread" to marks.zip(ranks) { n, rank -> rankOf(n) - rank })
     }
 
     /** Records that [delivery] is being given. Returns whether it may have been given before. */
@@ -56,16 +66,16 @@ internal class Redelivery(private val host: Host, private var lastStation: Int) 
     private fun checkEntry(entry: Entry, kind: Kind): Boolean {
         // A retained message is outside the order of its origin. It is new if its SUB is.
         if (entry.isRetained) return entry.epoch != freshSub?.epoch || entry.position != freshSub?.position
-        val isRepeated = entry.n <= given.at(entry.slot)
-        given.raise(entry.slot, entry.n)
-        if (!isRepeated && entry.n > ahead.at(entry.slot)) ahead = coveringBuffer()
+        val isRepeated = entry.rank <= given.at(entry.slot)
+        given.raise(entry.slot, entry.rank)
+        if (!isRepeated && entry.rank > ahead.at(entry.slot)) ahead = coveringBuffer()
         if (kind == Kind.SUB) freshSub = if (isRepeated || isInDoubt) null else entry
         return isRepeated || isInDoubt || hasOrphans
     }
 
     /** [hasJoined] means that the stations know an older incarnation of this host. */
     fun sessionOpened(session: Session, station: Int, hasJoined: Boolean) {
-        val past = session.welcome.grant?.past
+        val past = session.welcome.grant?.past?.map(::rankOf)
         inherited = unacknowledged(inherited)
         if (hasJoined) isInDoubt = true
         if (past != null) {
@@ -96,12 +106,12 @@ internal class Redelivery(private val host: Host, private var lastStation: Int) 
 
     /** Lowers the inherited marks of messages that the station lacks. */
     private fun findOrphans(past: Vector) {
-        for ((slot, n) in inherited.withIndex()) {
-            if (n <= past.at(slot)) continue
+        for ((slot, rank) in inherited.withIndex()) {
+            if (rank <= past.at(slot)) continue
             hasOrphans = true
             given[slot] = past.at(slot)
         }
-        inherited = inherited.mapIndexed { slot, n -> minOf(n, past.at(slot)) }
+        inherited = inherited.mapIndexed { slot, rank -> minOf(rank, past.at(slot)) }
     }
 
     private fun endDoubt(marks: Vector) {
@@ -113,10 +123,13 @@ internal class Redelivery(private val host: Host, private var lastStation: Int) 
 
     private fun coveringBuffer(): Vector {
         val marks = given.toMutableList()
-        for ((entry) in host.inbox.buffer) if (!entry.isRetained) marks.raise(entry.slot, entry.n)
+        for ((entry) in host.inbox.buffer) if (!entry.isRetained) marks.raise(entry.slot, entry.rank)
         return marks
     }
 
-    private fun unacknowledged(marks: Vector): Vector =
-        marks.mapIndexed { slot, n -> if (n > (host.inbox.cursor.seen[slot] ?: 0)) n else 0 }
+    private fun unacknowledged(marks: Vector): Vector = with(host.inbox) {
+        marks.mapIndexed { slot, rank ->
+            if (rank > maxOf(rankOf(cursor.seen[slot] ?: 0), packs.ackedRanks.at(slot))) rank else 0
+        }
+    }
 }

@@ -16,6 +16,10 @@ internal fun fingerprintOf(item: Item): String {
     return "${item.incarnation32}/${item.number}/${checksum.value}/${item.sender}"
 }
 
+/** Returns the part of a fingerprint that a placeholder shares with its message. */
+internal fun withoutChecksum(fingerprint: String): List<String> =
+    fingerprint.split('/').filterIndexed { index, _ -> index != 2 }
+
 /**
  * Drops a message that comes a second time because the station with its only copy was lost.
  *

@@ -27,7 +27,7 @@ import roamcast.wire.UpFrame
 import roamcast.wire.Vector
 import roamcast.wire.Welcome
 
-private const val ACK_ENTRIES = 256L
+private const val ACK_MESSAGES = 256L
 private const val ACK_DELAY = SECOND
 
 /** An ACK follows a message while the radio is awake anyway, but not every message of a rapid exchange. */
@@ -290,12 +290,12 @@ internal class Session(private val host: Host, val welcome: Welcome, slot: Int, 
 
     private val isWindowFilling: Boolean
         get() = with(inbox.cursor) {
-            unreportedEntries >= (welcome.windowEntries / 4).coerceIn(1, ACK_ENTRIES) ||
+            unreportedMessages >= (welcome.windowEntries / 4).coerceIn(1, ACK_MESSAGES) ||
                 unreportedBytes >= ACK_BYTES ||
                 (options != null && 4 * unreportedBytes >= options.windowBytes)
         }
 
-    private val hasUnreported get() = inbox.cursor.unreportedEntries > 0 || inbox.token.isUnreported
+    private val hasUnreported get() = inbox.cursor.unreportedMessages > 0 || inbox.token.isUnreported
 
     private fun sendAck() {
         report(::Ack)

@@ -140,7 +140,8 @@ private fun Elements.item(): Item = record {
         time = optionalNatural(),
         expires = optionalNatural(),
         isPlaceholder = optionalFlag(),
-    )
+        count = optional(1) { int(1, PACK_MESSAGES_MAX) },
+    ).apply { if (isPack) checkPack() }
 }
 
 internal fun Elements.properties(): Properties? = nullable {

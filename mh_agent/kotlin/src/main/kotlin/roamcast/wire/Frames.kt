@@ -78,6 +78,8 @@ internal data class Item(
     val time: Long = 0,
     val expires: Long = 0,
     val isPlaceholder: Boolean = false,
+    /** The number of messages that it stands for; see Packs.kt. */
+    val count: Int = 1,
 ) : Content
 
 internal data class ResumeToken(val acked: Vector, val given: Vector, val past: Vector)

@@ -17,17 +17,20 @@ internal class GoldenVector(val name: String) {
     /** Builds the frame from the names and values in the .txt file, without the codec. */
     fun frame(): Any {
         val lines = VECTORS.resolve("$name.txt").readLines()
-        val fields = lines.filter { it.startsWith("  ") }.joinToString(prefix = "Frame(", postfix = ")")
+        val used = lines.filter { it.startsWith("  ") && it.substringBefore('=').trim() !in FOR_SENDING_PACKS }
+        val fields = used.joinToString(prefix = "Frame(", postfix = ")")
         return construct(Class.forName("roamcast.wire." + lines[0].substringBefore(',')), PythonReader(fields).read())
     }
 
     companion object {
-        /** Runs, the kinds 96 and 97, are optional, and this agent sends none. */
+        private val FOR_SENDING_PACKS = setOf("count", "pack_limits")
+
+        /** Packs and runs, the kinds 96 and 97, are optional, and this agent sends none. */
         val UP_KINDS = (1..6) + listOf(21, 24, 26, 27, 90, 91, 98)
         val DOWN_KINDS = (8..18) + listOf(20, 22, 25, 28, 29, 92, 93, 94, 95, 99)
         private val FILES = VECTORS.walk().filter { it.extension == "hex" }.sorted().toList()
         val ALL = FILES.map { GoldenVector(it.nameWithoutExtension) }
-        val UP = ALL.filter { it.kind in UP_KINDS }
+        val UP = ALL.filter { it.kind in UP_KINDS && !it.name.endsWith("-pack") }
         val DOWN = ALL.filter { it.kind in DOWN_KINDS }
     }
 }
