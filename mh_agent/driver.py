@@ -289,9 +289,11 @@ class Driver:
                 # This is read before the call adds its own messages. Otherwise a lone message would be held back,
                 # although no confirmation is on its way that would end the wait.
                 has_unconfirmed = submits and bool(self.core.session.outbox.entries)
-                self.core.session.may_extend_frame = submits and not is_nested and self._pending.may_replace_last
-                result = call(self.core)
-                if effects := self.core.flush():
+                if submits and self._pending.may_extend_last and not is_nested:
+                    result, effects = self._extend_last_frame(call)
+                else:
+                    result, effects = call(self.core), self.core.flush()
+                if effects:
                     has_added = self._perform(effects, submits)
                     # Frames leave in order. While a sync is due or under way, they could report a message that is not
                     # durable. They also wait behind a change of the connection, which only the thread may perform.
@@ -315,6 +317,19 @@ class Driver:
             if not self._woken and (self._pending.needs_thread or self._next_wakeup() < self._sleep_until):
                 self._wake()
             return result
+
+    def _extend_last_frame[T](self, call: Callable[[AgentCore], T]) -> tuple[T, list[do.AgentEffect]]:
+        """Run a call whose messages may join the last waiting frame. Return its result and the tick's effects."""
+        # A signal handler can wait within this call, and so let the thread send. If the frame left then, the station
+        # would confirm a part of the longer pack, which the agent would take for a sign of a restored state.
+        session, frame = self.core.session, self._pending.withhold_last()
+        try:
+            session.may_extend_frame = True
+            return call(self.core), self.core.flush()
+        finally:
+            session.may_extend_frame = False
+            if not session.outbox.splits_pack(frame.number):
+                self._pending.add(do.SendUp(frame))
 
     def _perform(self, effects: list[do.AgentEffect], submits: bool = False, sync: bool = False) -> bool:
         """Save a tick's facts, and apply its receipts and reports. Return whether it has added to `_pending`."""

@@ -22,7 +22,7 @@ from roamcast.mh_agent.receipt import Receipt
 from roamcast.middleware.mobile_host.backlog import BacklogMark
 from roamcast.middleware.mobile_host.core import AgentCore
 from roamcast.middleware.mobile_host.errors import BadAddressee, MessageTooLarge
-from roamcast.middleware.mobile_host.lifetimes import Lifetime
+from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.mobile_host.settings import ttl_of
 from roamcast.middleware.mobile_host.state import Stations
 from roamcast.middleware.model.rows import Kind
@@ -129,7 +129,8 @@ class TransactionalAgent(Agent):
 
         def submit(core: AgentCore) -> None:
             runs = (list(run) for _, run in itertools.groupby(messages, lambda message: message[:3]))
-            record([receipt for run in runs for receipt in self._submit_run(core, run)])
+            start = self._driver.instant()
+            record([receipt for run in runs for receipt in self._submit_run(core, run, start)])
 
         with self.lock:
             self._driver.tick(submit, submits=True)
@@ -150,10 +151,10 @@ class TransactionalAgent(Agent):
         except (BadAddressee, MessageTooLarge, ValueError) as error:
             return Receipt(state="refused", reason=str(error))
 
-    def _submit_run(self, core: AgentCore, run: Sequence[Outgoing]) -> Iterator[Receipt]:
-        """Queue messages that differ only in their payloads."""
+    def _submit_run(self, core: AgentCore, run: Sequence[Outgoing], start: Instant) -> Iterator[Receipt]:
+        """Queue messages that differ only in their payloads. Their lifetime runs from `start`."""
         to, kind, ttl, _ = run[0]
-        lifetime = None if ttl is None else Lifetime(ttl, self._driver.instant())
+        lifetime = None if ttl is None else Lifetime(ttl, start)
         try:
             numbers = core.submit_many([message.payload for message in run], to, kind, lifetime)
         except (BadAddressee, MessageTooLarge) as error:
@@ -161,6 +162,6 @@ class TransactionalAgent(Agent):
                 yield Receipt(state="refused", reason=str(error))
             else:
                 for message in run:
-                    yield from self._submit_run(core, [message])
+                    yield from self._submit_run(core, [message], start)
         else:
             yield from self._runtime.sender.new_receipts(numbers)

@@ -13,7 +13,7 @@ While a message waits, the core may replace its frame by a pack that also has th
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, cast
 
 from roamcast.mh_agent.network.uplink_queue import LiveLoad
 from roamcast.middleware.mobile_host.effects import Connect, Disconnect, SendLive, SendUp
@@ -46,10 +46,8 @@ class PendingEffects:
         self._submitted_at = -HOLD
         self._messages = 0
         """The messages that were added since no effect was waiting."""
-        self._last_number = 0
-        """The highest sequence number among them."""
-        self.may_replace_last = False
-        """Whether the last effect is the frame of a message or pack that `add` can still replace by a longer pack."""
+        self.may_extend_last = False
+        """Whether the last effect is the frame of a message or pack that a longer pack can still replace."""
 
     def __len__(self) -> int:
         return len(self._effects)
@@ -68,20 +66,16 @@ class PendingEffects:
         """Note that the network thread takes over a due sync. Return the number of effects that may leave after it."""
         self.syncing, self.sync_due = self.sync_due, False
         if self.syncing:  # a longer pack would need another sync
-            self.may_replace_last = False
+            self.may_extend_last = False
         return len(self._effects)
 
     def add(self, effect: NetworkEffect) -> None:
-        """Append an effect, unless it is a pack that takes the place of a shorter one."""
+        """Append an effect."""
         if type(effect) is SendUp and isinstance(frame := effect.frame, (Data, TopicData)):
-            may_overlap = frame.count > 1 and frame.number - frame.count < self._last_number
-            self._last_number = max(self._last_number, frame.number)
             self._messages += frame.count
-            if may_overlap and self._replace(effect, frame):
-                return
-            self.may_replace_last = True
+            self.may_extend_last = True
         else:
-            self.may_replace_last = False
+            self.may_extend_last = False
         self._effects.append(effect)
         if type(effect) is SendUp:
             return
@@ -91,15 +85,12 @@ class PendingEffects:
         else:
             self.changes_requested += 1
 
-    def _replace(self, effect: SendUp, pack: Data | TopicData) -> bool:
-        start = pack.epoch, pack.number - pack.count
-        for index in reversed(range(len(self._effects))):  # a signal handler may have added effects behind it
-            old = getattr(self._effects[index], "frame", None)
-            if isinstance(old, (Data, TopicData)) and (old.epoch, old.number - old.count) == start:
-                self._effects[index] = effect
-                self._messages -= old.count
-                return True
-        return False
+    def withhold_last(self) -> Data | TopicData:
+        """Remove and return the last frame, so that it cannot leave while the core extends it."""
+        frame = cast("Data | TopicData", cast(SendUp, self._effects.pop()).frame)
+        self._messages -= frame.count
+        self.may_extend_last = False
+        return frame
 
     def hold(self, now: int, behind_unconfirmed: bool) -> bool:
         """Record that messages were submitted. Return whether their frames should wait for further ones."""
@@ -115,8 +106,8 @@ class PendingEffects:
         effects, self._effects = self._effects[:count], self._effects[count:]
         self.held_until = None
         if not self._effects:
-            self._messages = self._last_number = 0
-            self.may_replace_last = False
+            self._messages = 0
+            self.may_extend_last = False
         if self.live:
             for effect in effects:
                 if isinstance(effect, SendLive):

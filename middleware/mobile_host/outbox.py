@@ -29,10 +29,14 @@ from roamcast.middleware.model.host_frames import EXPIRED, STORED_MAX
 from roamcast.middleware.model.payloads import MARKER, counted_size, has_properties, split
 from roamcast.middleware.model.reports import ASKING_HEADER
 from roamcast.middleware.model.rows import Kind, Vector, merged
+from roamcast.middleware.model.settings import MS
 
 _MAIL = Kind.MAIL  # reading a member of an enum is slow
 _WITHOUT_TOPIC = (Kind.BROADCAST, Kind.MAIL)
 _PACKED_KINDS = (0, Kind.TOPIC)
+LIFETIME_SLACK = 5 * MS
+LIFETIME_SHARE = 2_000
+"""The lifetimes in a pack may end this long, and one part in this many, before or after that of its first message."""
 _ASKING = ASKING_HEADER.encode()
 
 
@@ -165,7 +169,7 @@ class Outbox:
                         or len(body) > self.message_bytes_max  # its refusal would be that of the whole pack
                         or entry.to != head.to
                         or entry.kind != head.kind
-                        or (lifetimes and lifetimes.get(number) != lifetime)
+                        or (lifetimes and not _end_together(lifetime, lifetimes.get(number)))
                         or ((properties or body.startswith(MARKER)) and split(body)[0] != properties)
                     ):
                         break
@@ -311,6 +315,13 @@ class Outbox:
         self._saved_sent_to = self._sent_earlier = ()
         self.last_change = max((n for n, entry in self.entries.items() if entry.kind in CHANGE_KINDS), default=0)
         return unknown, moved
+
+
+def _end_together(first: Lifetime | None, other: Lifetime | None) -> bool:
+    """Return whether two messages may share a pack, which expires with the earliest of its messages."""
+    if first is None or other is None:
+        return first is other
+    return abs(first.end - other.end) <= min(LIFETIME_SLACK, min(first.ttl, other.ttl) // LIFETIME_SHARE)
 
 
 def _size_of(payload: bytes) -> str:

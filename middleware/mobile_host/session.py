@@ -164,7 +164,7 @@ class Session:
         self._last_framed = 0
         """The first number in the last frame, if that frame has never been sent before and nothing has followed it."""
         self.may_extend_frame = False
-        """Set by the driver for one tick if the last DATA has not left, and a longer pack can take its place."""
+        """Set by the driver for one tick if it holds the last DATA back, and will drop it for a longer pack."""
         self._sent_data = False
         self._ack_with_data_at = 0
         """The time from which an ACK accompanies a message again."""
@@ -710,7 +710,6 @@ class Session:
         inbox = self.inbox
         if self._unframed:
             self.send_queued()
-        self.may_extend_frame = False
         if self.listing.is_open and self.is_open and not self.liveness.awaits_pong:
             self._ask_for_subscriptions()
         if self.is_open and (inbox.unreported or inbox.resume.is_unreported):
@@ -772,10 +771,12 @@ class Session:
         for first, number in self.outbox.frames(start):
             entry, count = entries[number], number - first + 1
             body = entry.body if count == 1 else packs.pack([entries[each].body for each in range(first, number + 1)])
-            lifetime = self.outbox.lifetimes.get(number)
-            # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
-            # again.
-            left, arrival = (0, 0) if lifetime is None else (max(1, lifetime.end - self.now), self._arrival())
+            left = arrival = 0
+            if number in (lifetimes := self.outbox.lifetimes):
+                # The frame carries the rest of the lifetime. With the whole `ttl`, each resend would start the lifetime
+                # again.
+                end = min(lifetimes[each].end for each in range(first, number + 1))
+                left, arrival = max(1, end - self.now), self._arrival()
             if entry.kind:
                 kind, topic = Kind(entry.kind), entry.to or ""
                 if kind in _STAMPED_KINDS and not entry.timestamp and self._timestamps is not None:

@@ -111,8 +111,8 @@ class CoreStatus:
     def waiting_for(self, absence: Absence) -> tuple[int, PendingEntry] | None:
         """Return the number of an absent host's messages and the first one; None if it has none.
 
-        The cost does not depend on its backlog. From `READ_PER_HOST` on, the count comes from the sizes of queues, and
-        includes messages that have expired.
+        The cost does not depend on its backlog on disk. From `READ_PER_HOST` on, the count comes from the sizes of
+        queues, and includes messages that have expired.
 
         Raises:
             StoreNotCommitted: The driver cannot read the backlog.

@@ -132,7 +132,11 @@ def _storage(snapshot: Snapshot) -> Iterator[Metric]:
     yield _gauge("log_entries", "Entries in the message log.", storage.log_entries)
     yield _gauge("log_bytes", "Size of the entries in the message log.", storage.log_bytes)
     yield _gauge("unreplicated_entries", "Own log entries that some peer has not stored.", storage.unreplicated)
-    yield _gauge("backlog_entries", "Messages and other entries kept on disk for absent hosts and stations.", storage.backlog_entries)
+    yield _gauge(
+        "backlog_entries",
+        "Messages and other entries kept on disk for absent hosts and stations.",
+        storage.backlog_entries,
+    )
     yield _gauge("backlog_bytes", "Size of the backlog's entries.", storage.backlog_bytes)
     yield _gauge("unread_mails", "Station mail in this station's inbox.", storage.mail_unread)
     yield _gauge("database_bytes", "Size of station.db.", storage.database_bytes)

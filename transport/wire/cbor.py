@@ -35,6 +35,8 @@ TRUNCATED: Final = (IndexError, StructError)
 _SHORTEST: Final = (24, 1 << 8, 1 << 16, 1 << 32)
 """The smallest argument that needs 1, 2, 4 and 8 additional bytes."""
 _SHORT_ARRAY_HEADS: Final = [bytes((ARRAY << 5 | count,)) for count in range(24)]
+_SMALL: Final = {number: dumps(number) for number in range(-24, 256)}
+"""Most values in a frame or a record are such numbers, and a call of `dumps` costs more than the rest of their work."""
 _ARRAYS: Final = frozenset((list, tuple))
 
 
@@ -56,9 +58,11 @@ def encode(plain: Sequence[Any]) -> bytes:
 
     cbor2 6 can swallow a KeyboardInterrupt while it encodes a list, so it gets only the other values.
     """
-    if _ARRAYS.isdisjoint(map(type, plain)):
-        return array_head(len(plain)) + b"".join(map(dumps, plain))
-    return array_head(len(plain)) + b"".join([encode(one) if type(one) in _ARRAYS else dumps(one) for one in plain])
+    parts = [array_head(len(plain))]
+    for one in plain:
+        kind = type(one)
+        parts.append(encode(one) if kind in _ARRAYS else (kind is int and _SMALL.get(one)) or dumps(one))
+    return b"".join(parts)
 
 
 class Reader:

@@ -43,7 +43,8 @@ RECORD_ROWS: Final = 100
 ROW_BYTES_MAX: Final = LIMITS.message_bytes_max + HEADER_BYTES_READ + 1_024
 RESTORED: Final = "the database was restored or another state had replaced this one, so this row may have been sent"
 
-# No value is read whole before its size is known. `before` is the size of the batch's earlier rows.
+# No value is read whole before its size is known. `before` is the size of the batch's earlier rows. The clock is read
+# once, so that rows which expire together can share a pack.
 TAKE: Final = f"""
 SELECT id, recipient, topic, CASE WHEN size <= {LIMITS.message_bytes_max} THEN body END, size, headers, in_reply_to,
     retain, ttl, age, confirm
@@ -53,8 +54,8 @@ FROM (
     FROM (
         SELECT id, id + 0 AS place, left(recipient, 200) AS recipient, left(topic, 200) AS topic, body,
             octet_length(body) AS size, left(in_reply_to, 200) AS in_reply_to, retain, date_part('epoch', ttl) AS ttl,
-            CASE WHEN ttl IS NOT NULL THEN date_part('epoch', clock_timestamp()) - date_part('epoch', created_at) END
-                AS age,
+            CASE WHEN ttl IS NOT NULL
+                THEN (SELECT date_part('epoch', clock_timestamp())) - date_part('epoch', created_at) END AS age,
             {HEADERS} AS headers, confirm
         FROM roamcast.outbox WHERE {{condition}} ORDER BY id + 0 LIMIT %s FOR NO KEY UPDATE SKIP LOCKED
     ) AS locked

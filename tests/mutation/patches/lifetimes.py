@@ -18,7 +18,7 @@ MUTANTS = (
     Mutant(
         "lifetime_restarts",
         "A resend carries the whole lifetime instead of the remainder.",
-        Edit("middleware/mobile_host/session.py", "Session._send_data", "lifetime.end - self.now", "lifetime.ttl"),
+        Edit("middleware/mobile_host/session.py", "Session._send_data", "end - self.now", "lifetimes[number].ttl"),
     ),
     Mutant(
         "sent_message_expires",

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import signal
+
 import pytest
 
 from roamcast.mh_agent import StateWriteError
 from roamcast.mh_agent.network import pending
 from roamcast.middleware.model import packs
-from roamcast.middleware.model.host_frames import Data, LiveData, Uack
+from roamcast.middleware.model.host_frames import Data, LiveData, Uack, Wait
 from roamcast.middleware.model.settings import SECOND
 from tests.unit.mh_agent.stores import GatedStore
 from tests.unit.mh_agent.sync_faults import BODIES, behind_a_sync
@@ -74,6 +76,39 @@ def test_a_deferred_pack_is_durable_before_it_leaves(attach, station, store):
         frames.append(frame := station.expect(Data))
         assert frame.count == 1 or store.image().packs[frame.number - frame.count + 1] == frame.number
     assert [body for frame in frames for body in bodies_of(frame)] == sent and len(frames) < len(sent) / 4
+
+
+def test_a_resend_keeps_its_order_beside_a_waiting_pack(attach, station):
+    agent = attach()
+    agent.send("bob", b"first")
+    first = station.expect(Data)
+    station.send(Wait("catching up", 1, 0))
+    assert agent.wait_for(lambda: agent.status["waiting"], 10)
+    agent.send_many("bob", [b"a", b"b"])
+    station.send(Uack(first.epoch, 0, 0, 0))
+    while station.expect(Data).number != 1:
+        pass
+    assert bodies_of(station.expect(Data)) == [b"a", b"b"]
+
+
+def test_a_signal_handler_that_waits_does_not_release_a_frame_that_is_being_extended(attach, station, store):
+    agent = attach()
+    agent.send("bob", b"first")
+    agent.send("bob", b"a")
+    sync = store.gate.cross
+
+    def interrupted():
+        store.gate.cross = sync
+        signal.raise_signal(signal.SIGUSR1)
+
+    store.gate.cross = interrupted
+    previous = signal.signal(signal.SIGUSR1, lambda *_: agent.flush(0.2))
+    try:
+        agent.send("bob", b"b")
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    agent.flush(0)
+    assert [bodies_of(station.expect(Data)) for _ in range(2)] == [[b"first"], [b"a", b"b"]]
 
 
 def test_no_pack_reaches_across_a_live_message(attach, station):

@@ -80,23 +80,26 @@ def test_a_call_is_cut_into_packs_and_each_message_keeps_its_identity():
 
 def test_only_neighbours_with_the_same_addressee_and_options_share_a_pack():
     net = group(message_bytes_max=100)
-    office, ada, _ = net.attach(office=1, ada=1, bob=1)
+    office, ada, bob = net.attach(office=1, ada=1, bob=1)
     office.suspend()
     office.core.session.outbox.message_bytes_max = 1_000  # as before the first WELCOME
     for bodies, to, ttl in (
         ([b"a", b"b"], "ada", 0),
         ([payloads.join(b"", payloads.MARKER), b""], "ada", 0),
         ([b"c", b"d"], "bob", 0),
-        ([b"e", b"f"], "bob", 60 * SECOND),
+        ([b"e"], "bob", 60 * SECOND),
+        ([b"f"], "bob", 60 * SECOND - 1_000),
+        ([b"longer"], "bob", 61 * SECOND),
         ([with_request(b"g"), with_request(b"h")], "ada", 0),
         ([b"i", b"j", bytes(101), b"k", b"l"], "ada", 0),
     ):
         send(office, bodies, to, ttl=ttl)
     office.move(1)
-    net.wait_for(lambda: len(office.receipts) == 15)
-    assert counts(net) == [4, 2, 2, 1, 1, 2, 1, 2]
-    assert [number for number, state in office.receipts.items() if state != "stored"] == [13]
+    net.wait_for(lambda: len(office.receipts) == 16)
+    assert counts(net) == [4, 2, 2, 1, 1, 1, 2, 1, 2]
+    assert [number for number, state in office.receipts.items() if state != "stored"] == [14]
     assert len(ada.deliveries) == 10
+    assert bob.deliveries[4].expires - bob.deliveries[2].expires == SECOND + 1_000
 
 
 def test_a_group_that_admits_older_agents_gets_no_packs():
