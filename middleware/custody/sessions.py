@@ -328,7 +328,7 @@ class Sessions:
         if record.session_confirmed:
             return
         gap, record.gap = record.gap, False
-        record.last_epoch = record.session_epoch
+        previous, record.last_epoch = record.last_epoch, record.session_epoch
         order, record.join = record.join, 0
         reported_loss = self._lacks_loss_notice(record)
         record.lossy_confirmed = record.lossy
@@ -342,8 +342,12 @@ class Sessions:
         else:
             # Suppose that a host moves here and confirms its session, that this station crashes before it has published
             # that, and that the host does not return. Only this write lets the restarted station publish the session.
-            # Without it, the former station would keep its record.
-            station.save(record)
+            # Without it, the former station would keep its record. Likewise, a host's first session would never be
+            # published, and a gap would be reported twice. Any other confirmation waits for the next collection, and a
+            # crash before that has the effect of a lost ACK.
+            has_moved = record.former or station.registry.state(record.host_id.number).home != station.own
+            if has_moved or not previous or gap or reported_loss:
+                station.save(record)
             self._publish_still_running(record)
         if self._is_loss_unpublished(record) and station.may_write:  # otherwise another station repeats the gap
             station.publish([HostProgress(*record.host_id, lossy=record.lossy)])

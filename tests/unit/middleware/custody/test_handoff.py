@@ -206,6 +206,24 @@ def test_a_confirmed_session_is_published_after_a_crash(net, pair):
     assert not a.attach(2).gap
 
 
+@with_and_without_token
+def test_a_host_that_stays_is_confirmed_without_a_write_and_loses_nothing_in_a_crash(net, pair):
+    a, b = pair
+    a.cut()
+    b.write(b"one", to="a")
+    a.arrive(1)
+    (record,) = net.records(1, a)
+    assert record.last_epoch < record.session_epoch == a.epoch
+    net.restart(1)
+    b.arrive(1)
+    b.write(b"two", to="a")
+    assert not a.attach(1).gap
+    a.ack()
+    assert a.got == [b"one", b"two"]
+    net.run(12 * SECOND)
+    assert [record.last_epoch for record in net.records(1, a)] == [a.epoch]
+
+
 @pytest.mark.rules()
 def test_a_published_session_ends_only_older_records(net, pair):
     """A -> B -> A -> C, and the PROGRESS entry of the first handoff arrives last."""
