@@ -5,8 +5,13 @@ from __future__ import annotations
 import os
 import socket
 import stat
+import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
+
+TCP_COUNTS: Final = struct.Struct("=120xQQ")
+"""`tcpi_bytes_acked` and `tcpi_bytes_received` in Linux's `struct tcp_info`."""
 
 
 @contextmanager
@@ -17,6 +22,14 @@ def borrowed_socket(descriptor: int) -> Iterator[socket.socket]:
         yield connection
     finally:
         connection.detach()
+
+
+def tcp_counts(connection: socket.socket) -> tuple[int, int]:
+    """Return the bytes that the other end has acknowledged and sent, where Linux has them. Raises OSError."""
+    try:
+        return TCP_COUNTS.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size))
+    except (AttributeError, struct.error) as error:
+        raise OSError("this system does not count a connection's bytes") from error
 
 
 def identity_of(descriptor: int) -> object:

@@ -57,7 +57,7 @@ def _sessions(links: Json) -> str:
     ]
     notes = [
         "time ratio: Roamcast's time divided by MQTT's. Above 1, Roamcast is slower.",
-        "reconnects: connections that the benchmark did not ask for, in all steps and rounds.",
+        "reconnects: answered connections that the benchmark did not ask for, in all steps and rounds.",
         "offline send: time to queue one message of the backlog. The transfer times below exclude it.",
     ]
     return table("Sessions", ["link", "attach, s", "time ratio", "reconnects", "offline send, ms"], rows, notes)

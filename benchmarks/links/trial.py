@@ -64,14 +64,14 @@ class Trial:
                 self._attach(FIXED, stack)
                 self._start_clock()
                 self._attach(MOBILE, stack)
-                steps["attach"] = {"seconds": self._elapsed_s(), "connections": self._proxy.accepted}
+                steps["attach"] = {"seconds": self._elapsed_s(), "connections": self._proxy.answered}
                 for transfer in TRANSFERS:
                     self._step = transfer.name
                     steps[transfer.name] = self._transfer(transfer)
                 self._check_nothing_follows()
             except TrialFailed as error:
                 failure = f"{self._step}: {error}"
-            reconnects = self._proxy.accepted - self._planned_connections
+            reconnects = self._proxy.answered - self._planned_connections
             self._proxy.shape(None)
         return {"steps": steps, "reconnects": reconnects, "failure": failure}
 

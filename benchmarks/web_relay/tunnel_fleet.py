@@ -10,8 +10,8 @@ from typing import Any
 from benchmarks.rig.child import Json, serve
 from benchmarks.rig.fleet import Fleet
 from benchmarks.rig.light_host import LightHost
+from roamcast.mh_agent.network.relay_tunnel import RelayTunnel
 from roamcast.mh_agent.network.route_options import RouteOptions
-from roamcast.mh_agent.network.tunnel import Tunnel
 
 
 class TunnelFleet(Fleet):
@@ -23,7 +23,7 @@ class TunnelFleet(Fleet):
         return self.attach()
 
     def _make(self, host_spec: dict[str, Any]) -> LightHost:
-        tunnel = Tunnel(*self._route, RouteOptions(), lambda: None)
+        tunnel = RelayTunnel(*self._route, RouteOptions(), lambda: None)
         return super()._make(host_spec | {"endpoint": tunnel.endpoint})
 
 

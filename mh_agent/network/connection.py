@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import zmq
 
+from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS
 from roamcast.transport.free_descriptors import explain
 from roamcast.transport.sockets.monitor import UNKNOWN_KEY, UNREACHABLE, UP, WRONG_KEY, LinkMonitor
 from roamcast.transport.sockets.resolver import Lookup
@@ -45,6 +46,8 @@ class Connection:
         self.descriptors: Descriptors | None = None
         self.failure: str | None = None
         """The reason why the connection could not be made, or has ended."""
+        self.round_trips: int = ROUND_TRIPS
+        """The round trips that the handshake has taken."""
         self._lookup = lookup
         self._connect = connect
         self._sockets: list[Monitored] = []
@@ -57,7 +60,7 @@ class Connection:
         """The reason why the connection is not established yet, for the status."""
         if not self._lookup.done:
             return f"name lookup for {self._lookup.host!r} has not finished"
-        return next((monitor.reason for _, monitor in self._sockets if monitor.reason != UNREACHABLE), self._error)
+        return next((reason for reason in map(self._reason, self._sockets) if reason != UNREACHABLE), self._error)
 
     def register(self, poller: zmq.Poller) -> float:
         """Watch the monitors. Return the seconds after which `advance` is due even without an event."""
@@ -110,12 +113,18 @@ class Connection:
                 self.failure = change  # the socket stays open, because it may still hold received frames
                 return
             else:
-                if change != UNREACHABLE:  # a refused key is more informative than another address's silence
-                    self._error = HOST_KEY_REFUSED if change == UNKNOWN_KEY else change
-                self._close_socket(monitored)
+                self._handshake_failed(monitored, change)
                 return
         if dealer is self.dealer and monitor.reason == WRONG_KEY:
             self.failure = DAMAGED  # after a frame that it cannot decrypt, libzmq may stop reading without closing
+
+    def _reason(self, monitored: Monitored) -> str:
+        return monitored[1].reason
+
+    def _handshake_failed(self, monitored: Monitored, reason: str) -> None:
+        if reason != UNREACHABLE:  # a refused key is more informative than another address's silence
+            self._error = HOST_KEY_REFUSED if reason == UNKNOWN_KEY else reason
+        self._close_socket(monitored)
 
     def _close_socket(self, monitored: Monitored, linger_ms: int = 0) -> None:
         self._sockets.remove(monitored)

@@ -12,26 +12,30 @@ import functools
 import math
 import time
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final, Literal
 
 import zmq
 
 from roamcast.mh_agent.network.connection import HOST_KEY_REFUSED, Connection, Descriptors, Monitored
+from roamcast.mh_agent.network.direct import NEAR_S, DirectConnection
 from roamcast.mh_agent.network.route_options import RouteOptions
+from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS
 from roamcast.transport.free_descriptors import explain, require_free
 from roamcast.transport.identity.credential import Credential
-from roamcast.transport.sockets.agent import connect_host
+from roamcast.transport.sockets.agent import connect_host, connect_plain
 from roamcast.transport.sockets.context import started_context
 from roamcast.transport.sockets.monitor import NO_HANDSHAKE, NOT_NOW
 from roamcast.transport.sockets.resolver import Lookup
 from roamcast.transport.web_link import KERNEL_BUFFER_BYTES
 
 if TYPE_CHECKING:
+    from roamcast.mh_agent.network.direct_tunnel import DirectTunnel
     from roamcast.mh_agent.network.tunnel import Tunnel
 
 HEAD_START_S: Final = 1.0
-RELAY_DESCRIPTORS: Final = 10
-"""A connection through a relay takes up to nine. Without another, loading the root certificates would fail silently."""
+TUNNEL_DESCRIPTORS: Final = 10
+"""A tunnelled connection takes up to nine. Without another, loading the root certificates would fail silently."""
 DIRECT: Final = "direct"
 """The name of direct TCP. Every other transport is named by its relay's URL."""
 REFUSALS: Final = (HOST_KEY_REFUSED, NOT_NOW)
@@ -83,6 +87,7 @@ class Race:
         self.dealer: zmq.Socket[bytes] | None = None
         self.descriptors: Descriptors | None = None
         self.failure: str | None = None
+        self.round_trips: int = ROUND_TRIPS
         self.transport: str | None = None
         """The transport whose handshake succeeded first; None until then."""
         self._untried = list(transports)
@@ -135,6 +140,7 @@ class Race:
                 self.close()
                 self._running[transport] = connection
                 self.transport, self.dealer, self.descriptors = transport, connection.dealer, connection.descriptors
+                self.round_trips = connection.round_trips
                 self._on_won(transport)
             self.failure = connection.failure
         elif connection.failure is not None:
@@ -163,6 +169,9 @@ class Dialer:
             *([] if route_options.via == "direct" else route_options.relays),
         ]
         self._winner: str | None = None
+        self._is_near = False
+        """Whether a station has been near since the last suspension or change of network. A later delay is then a busy
+        station's, and a tunnel would copy a backend's messages for the whole session."""
         self._context: zmq.Context[zmq.Socket[bytes]] | None = None
         self._lookups: dict[str, Lookup] = {}
         self._tunnels: list[Tunnel] = []
@@ -175,12 +184,14 @@ class Dialer:
         return Race(transports, functools.partial(self._start, station, endpoint, key), self._prefer)
 
     def network_changed(self) -> None:
-        """Return to the original order of the transports."""
+        """Return to the original order of the transports, and forget how near the stations were."""
         self._winner = None
+        self._is_near = False
 
     def release(self) -> None:
         """Wait until the closed connections have sent their last frames, and free their threads and descriptors."""
         self._lookups.clear()
+        self._is_near = False
         if self._context is not None:
             self._context.term()
             self._context = None
@@ -191,30 +202,52 @@ class Dialer:
         self._winner = transport
 
     def _start(self, station: str, endpoint: str, key: str, transport: str) -> Connection:
-        def open_socket(address: str) -> Monitored:
+        def open_socket(address: str, is_tunnel: bool = True) -> Monitored:
             self._context = self._context or started_context()
-            buffer_bytes = None if transport == DIRECT else KERNEL_BUFFER_BYTES
+            buffer_bytes = KERNEL_BUFFER_BYTES if is_tunnel else None
             return connect_host(self._context, address, self._keys, key, buffer_bytes)
 
         if transport != DIRECT:
-            return RelayConnection(transport, self._open_tunnel(transport, station), open_socket)
+            return RelayConnection(transport, self._open_relay_tunnel(transport, station), open_socket)
         endpoint = self._routes.get(endpoint, endpoint)
         self._lookups = {name: lookup for name, lookup in self._lookups.items() if not lookup.done}
         if endpoint not in self._lookups:  # a running lookup of the name is shared
             self._lookups[endpoint] = Lookup(endpoint, self._wake)
-        return Connection(self._lookups[endpoint], open_socket)
+        return DirectConnection(self._lookups[endpoint], open_socket, self._open_direct_tunnel, self._note_near)
 
-    def _open_tunnel(self, relay: str, station: str) -> Tunnel:
+    def _note_near(self) -> None:
+        self._is_near = True
+
+    def _open_direct_tunnel(self, address: str) -> DirectTunnel | None:
+        if self._is_near:
+            return None
         try:
-            require_free(RELAY_DESCRIPTORS)
-            from roamcast.mh_agent.network.tunnel import Tunnel
+            require_free(TUNNEL_DESCRIPTORS)
+            with ExitStack() as undo:
+                remote = undo.enter_context(connect_plain(address))  # the import overlaps with TCP's handshake
+                from roamcast.mh_agent.network.direct_tunnel import DirectTunnel
 
-            tunnel = Tunnel(relay, station, self._route_options, self._wake)
+                tunnel = DirectTunnel(remote, NEAR_S, self._wake)
+                undo.pop_all()
+        except ImportError, OSError, RuntimeError:  # libzmq goes on by itself
+            return None
+        self._keep(tunnel)
+        return tunnel
+
+    def _keep(self, tunnel: Tunnel) -> None:
+        self._tunnels = [*(each for each in self._tunnels if each.thread.is_alive()), tunnel]
+
+    def _open_relay_tunnel(self, relay: str, station: str) -> Tunnel:
+        try:
+            require_free(TUNNEL_DESCRIPTORS)
+            from roamcast.mh_agent.network.relay_tunnel import RelayTunnel
+
+            tunnel = RelayTunnel(relay, station, self._route_options, self._wake)
         except ImportError as error:
             raise TransportUnavailable(f"a dependency is missing ({error}): pip install websockets") from error
         except (OSError, RuntimeError) as error:
             raise TransportUnavailable(f"no connection: {explain(error)}") from error
-        self._tunnels = [*(each for each in self._tunnels if each.thread.is_alive()), tunnel]
+        self._keep(tunnel)
         return tunnel
 
 

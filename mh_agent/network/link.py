@@ -196,7 +196,7 @@ class Link:
                 reason = connection.pending_reason
                 event = ConnectionEvent(number, "pending", reason, is_accepted=reason == NO_HANDSHAKE)
             else:
-                event = ConnectionEvent(number, "established")
+                event = ConnectionEvent(number, "established", round_trips=connection.round_trips)
             if event != self._reported.get(number):
                 self._reported[number] = event
                 events.append(event)

@@ -23,7 +23,7 @@ from enum import Enum
 
 from roamcast.middleware.mobile_host.effect_buffer import EffectBuffer
 from roamcast.middleware.mobile_host.effects import Connect, ConnectionEvent, Disconnect
-from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS, Handshake, Handshakes
+from roamcast.middleware.mobile_host.handshakes import Handshake, Handshakes
 from roamcast.middleware.mobile_host.liveness import NEVER
 from roamcast.middleware.mobile_host.roaming import Roaming
 from roamcast.middleware.mobile_host.session import Session
@@ -153,6 +153,7 @@ class Attachment:
         if handshake is None:
             return None
         if event.state == "established":
+            handshake.round_trips = event.round_trips
             return self._established(handshake)
         if event.state == "pending":
             handshake.problem = event.reason
@@ -380,7 +381,7 @@ class Attachment:
     def _begin_using(self, handshake: Handshake) -> None:
         self._handshakes.drop_station(handshake.station)
         self._late_failures.pop(handshake.station, None)
-        self._session.liveness.delay.add_round_trip((handshake.duration or 0) // ROUND_TRIPS)
+        self._session.liveness.delay.add_round_trip((handshake.duration or 0) // handshake.round_trips)
 
     def _emit_connect(self, handshake: Handshake) -> None:
         name, slot, endpoint, key = handshake.station

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Literal, final
 
+from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS
 from roamcast.middleware.mobile_host.state import Fact
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
 from roamcast.middleware.model.rows import Kind, MessageId
@@ -118,6 +119,8 @@ class ConnectionEvent:
     """The reason why the connection is still pending, or has failed."""
     is_accepted: bool = False
     """Whether the other end has accepted the TCP connection of a pending handshake."""
+    round_trips: int = ROUND_TRIPS
+    """The round trips that an established connection has taken."""
 
 
 # ---- deliveries ----

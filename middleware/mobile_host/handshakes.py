@@ -14,6 +14,8 @@ from roamcast.middleware.mobile_host.state import Station
 
 ROUND_TRIPS: Final = 5
 """Round trips of one handshake: one for TCP, two for the ZMTP greeting, two for CURVE."""
+TUNNEL_ROUND_TRIPS: Final = 3
+"""The same if the driver greets ZeroMQ in the station's place."""
 
 
 @dataclass(slots=True)
@@ -25,6 +27,8 @@ class Handshake:
     started: int
     duration: int | None = None
     """None until the connection is established."""
+    round_trips: int = ROUND_TRIPS
+    """The round trips in `duration`."""
     problem: str = "no answer"
     """The reason to report if the attempt times out now."""
     is_accepted: bool = False

@@ -134,6 +134,11 @@ class Proxy:
         return len(self._links)
 
     @property
+    def answered(self) -> int:
+        """The number of connections on which the target's bytes have reached the client."""
+        return self._conditions.down.connections_used
+
+    @property
     def bytes_up(self) -> int:
         """Bytes delivered to the target so far, over all connections."""
         return self._conditions.up.bytes_forwarded

@@ -36,6 +36,7 @@ class Direction:
         self.open = asyncio.Event()
         self.open.set()
         self.line = Line()
+        self.connections_used = 0
         self.bytes_forwarded = 0
 
 
@@ -142,6 +143,7 @@ class _Pipe:
         self._writer = writer
         self._in_flight: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
         self._in_flight_bytes = 0
+        self._is_used = False
         self._delivered = asyncio.Event()
 
     async def read(self, after_s: float) -> None:
@@ -165,6 +167,8 @@ class _Pipe:
             if not packet:
                 return
             if self._connection.passes_nat() and not self._writer.is_closing():
+                self._direction.connections_used += not self._is_used
+                self._is_used = True
                 self._direction.bytes_forwarded += len(packet)
                 self._writer.write(packet)
                 with contextlib.suppress(OSError):  # the opposite pipe reads the same error and ends the connection

@@ -35,6 +35,11 @@ def dials(links: list[Proxy]) -> int:
     return sum(link.accepted for link in links)
 
 
+def connections_per_dial(agent: str) -> int:
+    """The direct Python agent replaces a connection that is silent for its first moment by one through a tunnel."""
+    return 2 if agent == "python" else 1
+
+
 def swallow(links: list[Proxy]) -> None:
     """Kill the present connections, and the new ones until `heal`."""
     for link in links:
@@ -170,14 +175,14 @@ def test_a_push_to_the_asynchronous_python_agent_replaces_a_dead_connection(grou
 @pytest.mark.long
 @FORMS
 @pytest.mark.parametrize("where", ["first-hop", "station"])
-def test_a_push_overtakes_handshakes_that_hang(scene, form, where):
+def test_a_push_overtakes_handshakes_that_hang(scene, agent, form, where):
     """Through a relay, either the WebSocket's handshake hangs or the station's."""
     host = attached_for(form, scene)
     stations = [link for end in ("s1", "s2") for link in scene.group.links.select(host.name, end)]
     swallow(links := links_of(scene, host) if where == "first-hop" else stations)
     before = dials(links)
     host.call("network_changed")
-    until(lambda: dials(links) >= before + 2, "a dial of each station")
+    until(lambda: dials(links) > before + connections_per_dial(agent), "a dial of each station")
     heal(links)
     assert_mail_is_fetched(form, scene, host)
 
@@ -275,7 +280,7 @@ def test_pushes_do_not_disturb_a_long_transfer_on_a_narrow_link(scene, seed, dir
 
 
 @pytest.mark.long
-def test_short_calls_in_a_loop_let_a_slow_handshake_finish(scene):
+def test_short_calls_in_a_loop_let_a_slow_handshake_finish(scene, agent):
     host = attached_for("catch_up", scene)
     scene.cut(host)
     send_all(scene.peer(), host, ["order"])
@@ -284,5 +289,5 @@ def test_short_calls_in_a_loop_let_a_slow_handshake_finish(scene):
     before, started = dials(links), time.monotonic()
     host.call("network_changed")
     host.wait(lambda: not host.call("catch_up", timeout=0.2)["complete"] and host.station, "a session")
-    assert dials(links) - before <= 2 + (time.monotonic() - started) / 3
+    assert dials(links) - before <= connections_per_dial(agent) * (2 + (time.monotonic() - started) / 3)
     assert host.bodies_through("order") == ["order"]

@@ -17,10 +17,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Final, NamedTuple
 
-from roamcast.transport.descriptors import borrowed_socket, identity_of
+from roamcast.transport.descriptors import borrowed_socket, identity_of, tcp_counts
 
-TCP_COUNTS: Final = struct.Struct("=120xQQ")
-"""`tcpi_bytes_acked` and `tcpi_bytes_received` in Linux's `struct tcp_info`."""
 UNAUTHENTICATED_SENT_MAX: Final = 270
 """A CURVE server sends 234 bytes before it knows the client's key. A refusal adds 12, and READY more than 50."""
 CURVE_MESSAGE_BYTES: Final = 33
@@ -54,9 +52,9 @@ class SocketCounters(NamedTuple):
 def _counters(connection: socket.socket) -> SocketCounters | None:
     """Return what the system reports in the places where Linux has the counts, or None if it refuses."""
     try:
-        sent, received = TCP_COUNTS.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_COUNTS.size))
+        sent, received = tcp_counts(connection)
         waiting, unsent = _queued(connection, termios.FIONREAD), _queued(connection, termios.TIOCOUTQ)
-    except OSError, AttributeError, struct.error:
+    except OSError, AttributeError:
         return None
     return SocketCounters(received - waiting, waiting, sent, unsent)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, closing
+import socket as sockets
+from contextlib import ExitStack, closing, suppress
 from typing import Final
 
 import zmq
@@ -10,7 +11,7 @@ import zmq
 from roamcast.transport.free_descriptors import require_free
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, DOWN_FRAME_BYTES_MAX
-from roamcast.transport.sockets.context import HANDSHAKE_MS, set_client
+from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE_IDLE_S, KEEPALIVE_INTERVAL_S, set_client
 from roamcast.transport.sockets.monitor import (
     LinkMonitor,
 )
@@ -50,3 +51,23 @@ def connect_host(
         socket.connect(endpoint)
         on_error.pop_all()
     return socket, monitor
+
+
+def connect_plain(endpoint: str) -> sockets.socket:
+    """Return a non-blocking TCP socket that has begun to connect to a numeric address. Raises OSError."""
+    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
+    family, kind, _, _, address = sockets.getaddrinfo(
+        host.strip("[]"), port, type=sockets.SOCK_STREAM, flags=sockets.AI_NUMERICHOST
+    )[0]
+    with ExitStack() as on_error:
+        plain = on_error.enter_context(sockets.socket(family, kind))
+        plain.setblocking(False)
+        plain.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_NODELAY, 1)
+        plain.setsockopt(sockets.SOL_SOCKET, sockets.SO_KEEPALIVE, 1)
+        with suppress(AttributeError, OSError):  # not every system has these
+            plain.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
+            plain.setsockopt(sockets.IPPROTO_TCP, sockets.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
+        with suppress(BlockingIOError):
+            plain.connect(address)
+        on_error.pop_all()
+    return plain

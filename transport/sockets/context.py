@@ -18,7 +18,13 @@ LIBZMQ_MINIMUM: Final = (4, 3, 2)
 HANDSHAKE_MS: Final = 30_000
 """The ZMTP greeting and CURVE take four round trips. This allows 3 s for each, and stalls in between."""
 CONNECT_MS: Final = 5_000
-KEEPALIVE: Final = ((zmq.TCP_KEEPALIVE, 1), (zmq.TCP_KEEPALIVE_IDLE, 240), (zmq.TCP_KEEPALIVE_INTVL, 20))
+KEEPALIVE_IDLE_S: Final = 240
+KEEPALIVE_INTERVAL_S: Final = 20
+KEEPALIVE: Final = (
+    (zmq.TCP_KEEPALIVE, 1),
+    (zmq.TCP_KEEPALIVE_IDLE, KEEPALIVE_IDLE_S),
+    (zmq.TCP_KEEPALIVE_INTVL, KEEPALIVE_INTERVAL_S),
+)
 START_DESCRIPTORS: Final = 16
 """A context's threads take four descriptors on Linux, and six on macOS. The others are a margin for other threads."""
 

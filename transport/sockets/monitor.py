@@ -10,6 +10,7 @@ from typing import Final
 
 import zmq
 
+from roamcast.transport.descriptors import borrowed_socket, tcp_counts
 from roamcast.transport.forks import CloseOnFork
 
 UP: Final = "up"
@@ -69,9 +70,21 @@ class LinkMonitor(Monitor):
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched, _EVENTS)
         self._last = 0
+        self._descriptor: int | None = None
         self._close_on_fork: CloseOnFork | None = None
         self.reason = UNREACHABLE
         """The reason to report if the caller stops waiting for the connection now."""
+
+    @property
+    def has_received(self) -> bool:
+        """Whether the other end has sent anything, as of the last `changes`. It is False except on Linux."""
+        if self._descriptor is None:
+            return False
+        try:
+            with borrowed_socket(self._descriptor) as connection:
+                return tcp_counts(connection)[1] > 0
+        except OSError:
+            return False
 
     def changes(self) -> list[str]:
         """Return the changes since the last call, in order. Each is `UP` or the reason why the connection ended."""
@@ -99,6 +112,7 @@ class LinkMonitor(Monitor):
         """Keep this TCP connection from forked children, which would hold it open after this process has ended."""
         if self._close_on_fork is not None:
             self._close_on_fork.cancel()
+        self._descriptor = descriptor
         self._close_on_fork = None if descriptor is None else CloseOnFork(descriptor)
 
 

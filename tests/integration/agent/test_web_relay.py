@@ -23,7 +23,7 @@ from examples.support.cluster import Cluster
 from examples.support.debian_packages import environment_for
 from examples.support.ports import free_port, is_listening
 from roamcast.mh_agent import Agent, AgentSettings, AsyncAgent, Message
-from roamcast.mh_agent.network import tunnel
+from roamcast.mh_agent.network import relay_tunnel
 from roamcast.mss_station.serving.listeners import read_certificate
 from roamcast.mss_station.testing import LocalGroup
 from roamcast.mss_station.testing.group import wait_attached
@@ -253,7 +253,7 @@ def test_an_https_proxy_may_have_a_private_authority_and_is_named_without_it(
             problem(agent, f"{whose} certificate is not trusted")
     with group.agent("banker", ssl=trust("broker", "client"), **options) as agent:
         echo(agent, os.urandom(100_000))
-    monkeypatch.setattr(tunnel, "_default_tls", lambda: trust("client"))  # a proxy that the system trusts
+    monkeypatch.setattr(relay_tunnel, "_default_tls", lambda: trust("client"))  # a proxy that the system trusts
     with group.agent("teller", ssl=trust("broker"), **options) as agent:
         echo(agent)
     assert "Traceback" not in caplog.text

@@ -39,8 +39,8 @@ assert not hasattr(roamcast.middleware, "OWNER") and not hasattr(roamcast.transp
 
 FROM_ARCHIVES = """
 import certifi, roamcast.mh_agent
-from roamcast.mh_agent.network import tunnel
-print(roamcast.mh_agent.__file__, certifi.__file__, tunnel._default_tls().cert_store_stats()["x509_ca"], sep="\\n")
+from roamcast.mh_agent.network.relay_tunnel import _default_tls
+print(roamcast.mh_agent.__file__, certifi.__file__, _default_tls().cert_store_stats()["x509_ca"], sep="\\n")
 """
 
 

@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing, suppress
 
 import pytest
 
+from roamcast.mh_agent.network.relay_tunnel import RelayTunnel
 from roamcast.mh_agent.network.route_options import RouteOptions
-from roamcast.mh_agent.network.tunnel import Tunnel
 from roamcast.middleware.model.host_frames import Ping
 from roamcast.mss_station.system.files import read_station
 from roamcast.mss_station.testing import LocalGroup
@@ -48,7 +48,7 @@ def test_heartbeats_in_a_flood_that_is_cut_off(group: LocalGroup, via: str) -> N
         with ExitStack() as stack:
             endpoint = ""
             if via == "relay":
-                tunnel = Tunnel(group.relay.url, "s1", RouteOptions(), lambda: None)
+                tunnel = RelayTunnel(group.relay.url, "s1", RouteOptions(), lambda: None)
                 endpoint = stack.enter_context(closing(tunnel)).endpoint
             host = WireHost(group.credential(name), endpoint)
             stack.callback(host.reset)
@@ -61,7 +61,7 @@ def test_an_endless_message_through_a_relay_is_cut_off(group: LocalGroup) -> Non
     """libzmq would keep all parts in memory until the last one arrives."""
     group.enrol("endless")
     with ExitStack() as stack:
-        tunnel = stack.enter_context(closing(Tunnel(group.relay.url, "s1", RouteOptions(), lambda: None)))
+        tunnel = stack.enter_context(closing(RelayTunnel(group.relay.url, "s1", RouteOptions(), lambda: None)))
         host = stack.enter_context(closing(WireHost(group.credential("endless"), tunnel.endpoint)))
         with suppress(ConnectionError):
             host.send(PING)  # which tells the station its name

@@ -22,6 +22,7 @@ ONE, TWO = "wss://one.invalid", "wss://two.invalid"
 class Scripted:
     dealer = descriptors = failure = lingered = None
     pending_reason = "unreachable"
+    round_trips = 5
 
     def advance(self) -> None:
         pass
@@ -105,7 +106,7 @@ def test_any_accepted_connection_counts_as_contact(rig):
 
 
 def test_a_missing_library_fails_only_the_attempt(credential, monkeypatch):
-    monkeypatch.setitem(sys.modules, "roamcast.mh_agent.network.tunnel", None)
+    monkeypatch.setitem(sys.modules, "roamcast.mh_agent.network.relay_tunnel", None)
     race = Dialer(read_credential(credential), RouteOptions("relay", (ONE,)), lambda: None).connect("north", "", "")
     race.advance()
     assert "pip install websockets" in race.failure
