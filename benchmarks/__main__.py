@@ -66,9 +66,9 @@ exit codes:
   0  success; --startup, --web, --erasure, --sleeping, --renewal and --clusters check no limit
   1  a check failed: a message was lost, duplicated, reordered or late; a header or the
      delivery log grew with the number of hosts or topics; causal headers exceeded
-     8 + 2 x stations bytes; stations did not converge; the audit, the relay, the bridge or
-     the hosts' return after a restart missed a limit; a live flood more than doubled the
-     latency of durable messages; or a running station was taken for dead
+     8 + 2 x stations bytes; stations did not converge; the audit, the relay, the bridge, a
+     wake-up or the hosts' return after a restart missed a limit; a live flood more than doubled
+     the latency of durable messages; or a running station was taken for dead
   2  usage error
   3  the benchmark could not run
 """
@@ -184,6 +184,12 @@ def _web(args: argparse.Namespace) -> Benchmark:
     return Benchmark(lambda workdir, plan: run.measure(workdir, run.LINES, rounds), run.report)
 
 
+def _wake_up(args: argparse.Namespace) -> Benchmark:
+    from benchmarks.wake_up import run
+
+    return Benchmark(partial(run.measure, quick=args.quick), run.report, run.judge)
+
+
 def _audit(args: argparse.Namespace) -> Benchmark:
     from benchmarks.audit import run, tables
 
@@ -208,6 +214,7 @@ MODES = {
         _links,
         argument={"nargs": "*", "choices": links.NAMES, "metavar": "PROFILE"},
     ),
+    "--wake-up": Mode("round trips of each agent's drain, and the stations' CPU time for one", _wake_up),
     "--lan": Mode(
         "configuration replication: recovery and propagation; latency cost of the setting `copies`",
         lambda args: Benchmark(lan.measure, lan_tables.report),

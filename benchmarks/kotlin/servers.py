@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from benchmarks.rig.child import Json
-from benchmarks.rig.commands import start_command
+from benchmarks.rig.commands import tls_relay
 from benchmarks.rig.group import StationGroup
 from benchmarks.servers import mosquitto
-from roamcast.mss_station.system.ports import ReservedPort
 from tests.support.certificates import write_certificates
 from tests.support.loopback import HOST
 
@@ -32,17 +31,7 @@ def station(folder: Path, relayed: bool) -> Iterator[Json]:
         group.wait_linked()
         write_certificates(folder)
         if relayed:
-            with _relay(group) as url:
+            with tls_relay(group.workdir, group.directory) as url:
                 yield {"relay": url}
         else:
             yield {}
-
-
-@contextmanager
-def _relay(group: StationGroup) -> Iterator[str]:
-    folder = group.workdir
-    with ExitStack() as stack:
-        address = f"{HOST}:{stack.enter_context(closing(ReservedPort())).number}"
-        options = ("--listen", address, "--certificate", folder / "broker.crt", "--key", folder / "broker.key")
-        start_command(stack, folder / "relay.log", "relay", group.directory, *options, ready="started")
-        yield f"wss://{address}"

@@ -65,8 +65,12 @@ class Process:
         self, child: subprocess.Popen[bytes] | Forked, commands: IO[str], lines: IO[str], on_line: Callable[[str], None]
     ) -> None:
         self._child, self._commands, self._lines = child, commands, lines
-        self._reader = threading.Thread(target=lambda: [on_line(line) for line in lines], daemon=True)
+        self._reader = threading.Thread(target=self._read, args=[on_line], daemon=True)
         self._reader.start()
+
+    def _read(self, on_line: Callable[[str], None]) -> None:
+        for line in self._lines:
+            on_line(line)
 
     @property
     def running(self) -> bool:
