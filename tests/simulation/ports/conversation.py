@@ -13,6 +13,7 @@ from random import Random
 from typing import Any
 
 from roamcast.middleware.model import host_frames as frames
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.rows import Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.host import UP, encode_down
@@ -117,6 +118,9 @@ class RandomStation:
         key = (NAME, self._incarnation32, self._sent) if is_own else ("bob", 2**32 - 1, dice.randint(1, 5))
         topic = dice.choice(TOPICS) if kind >= Kind.TOPIC else ""
         item = frames.Item(slot, self._counters[slot], *key, kind, dice.body(), topic)
+        if kind in (Kind.MAIL, Kind.TOPIC, Kind.REFUSED) and not is_own and dice.chance(0.3):
+            bodies = [dice.body() for _ in range(dice.choice([2, 3, 6]))]
+            item = replace(item, number=item.number + len(bodies), body=packs.pack(bodies), count=len(bodies))
         if kind in (Kind.MAIL, Kind.RETAINED) and dice.chance(0.3):
             time = self._reading()
             return replace(item, time=time, expires=time + dice.duration(10), is_placeholder=dice.chance(0.2))
@@ -124,7 +128,11 @@ class RandomStation:
 
     def _next_item(self) -> frames.Item:
         if self._replay:
-            return self._replay.pop(0)
+            item = self._replay.pop(0)
+            if item.count > 1 and self._dice.chance(0.3):  # a resend
+                self._counters[0] += 1
+                return replace(item, slot=0, n=self._counters[0])
+            return replace(item, body=b"", is_placeholder=True) if item.expires and self._dice.chance(0.2) else item
         rare = Kind.NOSUB, Kind.REFUSED, Kind.ONLINE, Kind.OFFLINE
         self._history.append(self._item(*[Kind.MAIL, Kind.TOPIC, Kind.SUB] * 3, *rare))
         return self._history[-1]
@@ -203,7 +211,7 @@ class RandomStation:
 
 
 class Conversation:
-    """Plays the application, the clock and the network. `seen` counts the core's frames, receipts and events."""
+    """Plays the application, the clock and the network. `seen` counts frames, receipts, events and records."""
 
     def __init__(self, port: Port, seed: int) -> None:
         self.seen: Counter[str] = Counter()
@@ -226,6 +234,7 @@ class Conversation:
             self._dice.perform({**self._weights, self._start: 0.3})
         flushed = self._ask("flush")
         self._records.apply((flushed["changes"],))
+        self.seen.update(name.partition("/")[0] for name in flushed["changes"])
         self._deadline, self._phase = flushed["deadline"], flushed["phase"]
         for effect in flushed["effects"]:
             self._perform(effect)

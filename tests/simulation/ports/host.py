@@ -26,10 +26,13 @@ RESTLESS = {
     "lazy": 1.0,
     "hops_count": 40,
     "burst": 0.5,
+    "packs": 0.0,
     "messages": 30,
     "duration": 500_000,
 }
 """Options for short runs that concentrate on the agent: slow readers that keep moving during bursts of messages."""
+PACKED = RESTLESS | {"hosts": 4, "messages": 20, "packs": 0.5}
+"""The same with packs. Every second host keeps the Python core, which sends them."""
 
 
 class PortedHost(LiveHost):
@@ -81,7 +84,8 @@ class PortedHost(LiveHost):
 
 
 def run(port: Port, scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Result:
-    """Run a seed of a full-system scenario in which only every fourth host keeps the Python core."""
+    """Run a seed of a full-system scenario in which every fourth host keeps the Python core, except in `PACKED`."""
+    period = 2 if overrides == PACKED else 4
     simulation = Simulation(seed, draw(scenario, seed, overrides))
-    simulation.deployment.host_type = lambda count: partial(PortedHost, port) if count % 4 else LiveHost
+    simulation.deployment.host_type = lambda count: partial(PortedHost, port) if count % period else LiveHost
     return play(scenario, seed, simulation)

@@ -12,6 +12,7 @@ STEPS = 500
 FRAMES = {"Hello", "Ack", "Ping", "Data", "TopicData", "LiveData", "LiveFlow", "Seen", "Heard", "RetainedAck", "Detach"}
 RECEIPTS = {"stored", "refused", "expired", "lost", "unknown", "dropped"}
 EVENTS = {"item", "frame", "notice", "isRetained", "isRedelivered"}
+RECORDS = {"packs"}
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,7 @@ def converse(port, seeds):
 def test_the_cores_agree(java, seed):
     with node_process() as node:
         seen = converse(in_lockstep(node, java), range(seed, seed + sample_size(full=20, long=200)))
-    assert seen.keys() >= FRAMES | RECEIPTS | EVENTS
+    assert seen.keys() >= FRAMES | RECEIPTS | EVENTS | RECORDS
 
 
 @pytest.mark.long

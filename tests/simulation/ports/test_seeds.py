@@ -1,9 +1,12 @@
 """The ported cores satisfy the simulator's checkers, and fail them with a planted fault."""
 
+from collections import Counter
+
 import pytest
 
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.simulator.scenarios.stations.options import SCENARIOS
-from tests.simulation.ports.host import RESTLESS, run
+from tests.simulation.ports.host import PACKED, RESTLESS, run
 from tests.simulation.ports.processes import FAULTS, started
 
 KILLS = {
@@ -34,14 +37,30 @@ def test_a_seed_determines_the_run(port):
     assert first.sha256 == second.sha256 and first.counts["deliveries"]
 
 
+@pytest.mark.parametrize("port", ["typescript"], indirect=True)
+def test_the_ported_cores_receive_packs(port):
+    behind = Counter()
+
+    def counting(host, calls):
+        answer = port(host, calls)
+        if calls[-1] == ("take",) and (item := (answer["result"] or {}).get("item")):
+            behind[item["n"] // ID_STEP] += 1
+        return answer
+
+    assert_passes(run(counting, "few", 1, PACKED))
+    assert behind[0] > behind[1] > 0
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.parametrize("port", ["typescript", "both"], indirect=True)
 def test_the_guarantees_hold(port, scenario, seed):
     """With `both`, the Kotlin core must also give the TypeScript core's answer to every input."""
     seeds = range(seed, seed + {"failover": 6, "long": 1}.get(scenario, 2))
-    results = [assert_passes(run(port, scenario, each, options)) for each in seeds for options in (None, RESTLESS)]
+    variants = None, RESTLESS, PACKED
+    results = [assert_passes(run(port, scenario, each, options)) for each in seeds for options in variants]
     assert any(result.counts["deliveries"] for result in results)
+    assert any(result.counts["packs"] for result in results)
     assert scenario != "failover" or any(result.counts["failovers"] for result in results)
 
 
