@@ -12,7 +12,7 @@ import pytest
 
 from tests.conformance.agents import FEATURES, OWN_AGENTS, launcher_of
 from tests.conformance.host import Host
-from tests.conformance.scene import Scene, new_group
+from tests.conformance.scene import ADMISSION, Scene, new_group
 from tests.conformance.scripted.script import Script
 
 USUALLY_IN_CI = ("python", "node")
@@ -28,11 +28,15 @@ def pytest_addoption(parser):
         metavar="COMMAND",
         help=f"the command line of an adapter, or one of {', '.join(OWN_AGENTS)}; repeatable (default: all of these)",
     )
+    parser.addoption("--without-packs", action="store_true", help="for an agent of host link 1.7, which reads no packs")
 
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "needs(*features): skip the test for an agent without one of these features")
     config.addinivalue_line("markers", "in_ci(*agents): the cases of the other agents are in the long tier")
+    config.addinivalue_line("markers", "packs: skip the test with --without-packs")
+    if config.getoption("--without-packs", default=False):
+        ADMISSION["lowest-agent-version"] = "0.6.0"
 
 
 def pytest_generate_tests(metafunc):
@@ -85,6 +89,8 @@ def launchers(tmp_path_factory):
 
 @pytest.fixture
 def launcher(request, launchers, agent):
+    if ADMISSION and request.node.get_closest_marker("packs"):
+        pytest.skip("the agent reads no packs")
     launcher, features = launchers(agent)
     needed = {feature for marker in request.node.iter_markers("needs") for feature in marker.args}
     if missing := needed - features:

@@ -13,6 +13,8 @@ from tests.conformance.host import Host, Launcher
 from tests.support.waiting import TIMEOUT_S
 
 SETTINGS = {"window-entries": 100, "attach-interval": "100ms", "presence": "on", "presence-grace": "100ms"}
+ADMISSION: dict[str, str] = {}
+"""The settings that a group needs to admit the agent under test."""
 PUSH_S = 8
 """The time that a phone gives an app to handle a push."""
 
@@ -25,7 +27,7 @@ def fresh(prefix: str) -> str:
 
 
 def new_group(stations: int, **settings: str) -> LocalGroup:
-    return LocalGroup(stations, relay=True, settings=SETTINGS | settings)
+    return LocalGroup(stations, relay=True, settings=SETTINGS | ADMISSION | settings)
 
 
 class Scene(ExitStack):
@@ -88,7 +90,18 @@ def texts(prefix: str, start: int, stop: int) -> list[str]:
 
 
 def send_all(peer: Agent, to: Any, bodies: list[str], **options: Any) -> None:
-    """Have a peer send direct messages to a host or a name, and wait until they are stored."""
+    """Have a peer send direct messages to a host or a name, and wait until they are stored.
+
+    The first and the middle one travel alone, and the others in packs.
+    """
+    middle = len(bodies) // 2 or 1
+    for start, stop in itertools.pairwise([0, 1, middle, middle + 1, len(bodies)]):
+        if part := bodies[start:stop]:
+            send_together(peer, to, part, **options)
+
+
+def send_together(peer: Agent, to: Any, bodies: list[str], **options: Any) -> None:
+    """As `send_all`, in one call. The messages form as few packs as possible."""
     receipts = peer.send_many(getattr(to, "name", to), bodies, **options)
     assert [receipt.wait(TIMEOUT_S) for receipt in receipts] == ["stored"] * len(bodies)
 

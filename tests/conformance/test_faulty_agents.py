@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conformance import test_failover, test_state
+from tests.conformance import test_failover, test_packs, test_state
 from tests.conformance.agents import ADAPTERS
 from tests.conformance.host import Host
 from tests.conformance.processes import PythonAdapter
@@ -41,6 +41,12 @@ def launcher(fault):
 def test_an_agent_that_answers_before_saving_fails(scene: Scene, test, failure):
     with pytest.raises(AssertionError, match=failure):
         test(scene)
+
+
+@pytest.mark.parametrize("fault", ["forgets-open-packs", "passes-a-pack-early"])
+def test_an_agent_that_mistakes_its_place_in_a_pack_fails(scene: Scene):
+    with pytest.raises(AssertionError, match="continues behind the acknowledged messages"):
+        test_packs.test_a_killed_recipient_continues_within_a_pack(scene)
 
 
 @pytest.mark.parametrize("fault", ["ignores-its-token"])

@@ -10,6 +10,7 @@ from tests.conformance.agents import in_node
 from tests.conformance.scripted import test_acknowledgements as acks
 from tests.conformance.scripted import test_inbox as inbox
 from tests.conformance.scripted import test_outcomes as outcomes
+from tests.conformance.scripted import test_packs as packs
 from tests.conformance.scripted import test_patience as patience
 from tests.conformance.scripted import test_sessions as sessions
 from tests.conformance.scripted import test_token as token
@@ -20,6 +21,8 @@ from tests.typescript import PACKAGE
 
 unread = inbox.test_unread_messages_arrive_in_the_next_session
 retained = inbox.test_a_crash_repeats_a_retained_message_but_not_its_acknowledged_subscription
+crash_in_pack = partial(packs.test_a_crash_repeats_exactly_the_unacknowledged_messages, has_token=True)
+move_in_pack = partial(packs.test_the_next_session_continues_behind_the_delivered_messages, has_token=True)
 unconfirmed = sessions.test_an_unconfirmed_message_is_sent_again_in_a_new_session
 
 IN_THE_SUITE = {
@@ -33,6 +36,9 @@ IN_THE_SUITE = {
     "no-parking": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "unfinished events come first"),
     "stays-parked": (acks.test_a_crash_repeats_exactly_the_unacknowledged_events, "unfinished events come first"),
     "skipped-fill-window": (acks.test_expired_messages_behind_an_unfinished_event_leave_the_window, "'cursor': 99"),
+    "open-packs-unsaved": (crash_in_pack, "continues behind its acknowledged messages"),
+    "pack-starts-again": (move_in_pack, "each message of a pack arrives once"),
+    "pack-is-undelivered": (move_in_pack, "an answer depends on the pack"),
     "no-skipped": (token.test_the_token_follows_the_stream, "includes `skipped`"),
     "no-past": (token.test_the_token_follows_the_stream, "`past` includes"),
     "acked-unreported": (token.test_the_token_follows_the_stream, "report `acked`"),

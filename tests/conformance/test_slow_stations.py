@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from examples.support.cluster import Cluster
-from tests.conformance.scene import Scene
+from tests.conformance.scene import ADMISSION, Scene
 from tests.support import machine_faults
 
 PATIENCE_S = 240
@@ -57,7 +57,7 @@ def short_of_cpu(group, seconds):
 )
 def test_receipts_and_deliveries_keep_coming(launcher, tmp_path, stations, fault, seconds):
     with (
-        Cluster(tmp_path / "group", stations, relay=True, launch=machine_faults.launch) as group,
+        Cluster(tmp_path / "group", stations, relay=True, settings=ADMISSION, launch=machine_faults.launch) as group,
         Scene(group, launcher, tmp_path) as scene,
     ):
         asker, answerer = scene.host("s1"), scene.host(f"s{stations}")

@@ -85,6 +85,10 @@ class Adapter:
                 return self.fetched.put(fields)
             case "send":
                 return self.agent.send(fields.pop("to"), **fields)
+            case "send_many":  # not in the adapter protocol: for this agent as a sender of packs that can be killed
+                return {
+                    "keys": [key_text(receipt.key) for receipt in self.agent.send_many(fields["to"], fields["bodies"])]
+                }
             case "reply":
                 return self.agent.reply(key_of(fields.pop("key")), **fields)
             case "ack":

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from dataclasses import replace
@@ -14,6 +14,7 @@ from typing import Any
 import zmq.asyncio
 
 from roamcast.middleware.model import host_frames as frames
+from roamcast.middleware.model import packs
 from roamcast.middleware.model.rows import Item, Kind, Vector
 from roamcast.mss_station.admin.credentials import Issued
 from roamcast.mss_station.relay.process import in_thread
@@ -30,6 +31,12 @@ NAME = "ada"
 def mail(n: int, body: str, slot: int = 1, **fields: Any) -> Item:
     """Return a direct message from another host, with the id (slot, n)."""
     return replace(Item(slot, n, f"peer{slot}", 7, n, Kind.MAIL, body.encode()), **fields)
+
+
+def pack(n: int, bodies: Sequence[str], slot: int = 1, **fields: Any) -> Item:
+    """Return a pack of direct messages from `bob`, with the id (slot, n). Its last sequence number is 100 * n."""
+    body = packs.pack([body.encode() for body in bodies])
+    return replace(Item(slot, n, "bob", 7, 100 * n, Kind.MAIL, body, count=len(bodies)), **fields)
 
 
 def grant(base: Vector = (0,), past: Vector = (), clock: int = 0) -> frames.Grant:
