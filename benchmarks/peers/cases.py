@@ -20,6 +20,7 @@ SYSTEMS = {
 """The labels of the systems, by their names on the command line."""
 ROAMCAST = ("batched", "plain", "deferred")
 NATS = ("jetstream", "unsynced", "nats")
+WINDOW = 500
 FLEET_S = 3
 """The shortest time for which a fleet sends at one rate."""
 
@@ -71,7 +72,7 @@ class Case:
     """If not empty, a round tries these rates in turn to find a fleet's capacity."""
     batch: int = 100
     """Messages per batch call in Roamcast, and per acknowledgement in JetStream."""
-    window: int = 500
+    window: int = WINDOW
     """Messages that a sender may have sent without the server's confirmation."""
     body_bytes: int = BODY_BYTES
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from benchmarks.deployment.mailboxes.nats_setup import message_headers, subject
 from benchmarks.deployment.mailboxes.system import CONFIRM_S_MAX
-from benchmarks.peers.load import WINDOW
+from benchmarks.peers.cases import WINDOW
 from benchmarks.rig.child import Json, serve
 from benchmarks.servers.nats_api import connect
 from tests.support.loopback import tls_context

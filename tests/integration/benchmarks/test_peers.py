@@ -209,7 +209,7 @@ def test_a_duplicate_after_the_last_round_is_found(tmp_path: Path) -> None:
         deployment = deploy(stack, tmp_path / "plain", case, Entrant("plain"), None)
         series = Series(case, deployment)
         series.measure()
-        deployment.senders[0].ask("prepare", first=4, count=1)
+        deployment.senders[0].ask("prepare", first=4, count=1, size=128)
         deployment.senders[0].ask("send", to=deployment.receivers[0].name)
         result = series.finish()
     assert result["figures"]["p50_ms"]["median"] > 0

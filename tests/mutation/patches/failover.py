@@ -47,7 +47,7 @@ MUTANTS = (
     Mutant(
         "lost_number_hides_message",
         "A message counts as a duplicate of one that no station has.",
-        Edit("middleware/custody/reuse.py", "ReusedNumbers.twins_of", "is_lost and not twins", "False"),
+        Edit("middleware/custody/reuse.py", "ReusedNumbers.twins_of", "is_lost or has_new_numbers", "has_new_numbers"),
     ),
     Mutant(
         "lost_number_confirms_in_session",
@@ -488,7 +488,10 @@ MUTANTS = (
         "save:timestamp",
         "An agent does not save the timestamps of its outgoing messages.",
         Edit(
-            "middleware/mobile_host/session.py", "Session._stamp", "self._effects.save(Stamped(tuple(stamped)))", "pass"
+            "middleware/mobile_host/session.py",
+            "Session._send_data",
+            "self._effects.save(Stamped(tuple(stamped)))",
+            "pass",
         ),
     ),
     Mutant(
