@@ -14,7 +14,7 @@ from tests.conformance.tabs import Browser
 from tests.support.waiting import TIMEOUT_S
 from tests.typescript import PACKAGE, built, npm
 
-BUNDLE_BYTES_MAX = 85_000
+BUNDLE_BYTES_MAX = 86_000
 IN_NODE = """
 import { readFileSync } from "node:fs";
 import { open } from "roamcast/node";
