@@ -44,7 +44,8 @@ def test_stations_that_are_killed_under_load_have_logged_all_once(make_bench: Ca
     assert report.verdict == CLEAN and not found, found[:5]
     # A message that was resent after a failover has several entries. The clean verdict shows that they were suppressed.
     entries = report.table("messages").to_pylist()
-    assert len({(row["client"], row["number"]) for row in entries if row["kind"] in (0, 1)}) == verdict.messages
+    counts = {(row["client"], row["number"]): row["message_count"] for row in entries if row["kind"] in (0, 1)}
+    assert sum(counts.values()) == verdict.messages
 
 
 def test_a_missing_log_prevents_a_clean_verdict(make_bench: Callable[..., Bench]) -> None:

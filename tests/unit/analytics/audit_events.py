@@ -5,12 +5,13 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
 
 from roamcast.analytics.model.evidence import Segment
-from roamcast.middleware.model.delivery_log import EVENTS, INTS, TEXT, WORD
+from roamcast.middleware.model.delivery_log import EVENTS, INTS, PACKED, TEXT, WORD
 from roamcast.transport.segment.rows import completed
 
 Row = tuple[int, str, Sequence[Any]]
@@ -55,9 +56,13 @@ def segment(rows: Sequence[Row], header: dict[str, Any], status: str = "closed")
 
 
 def segments(rows: Sequence[Row], size: int, **header: Any) -> list[Segment]:
-    """Return one writer's events as chained segments of `size` events each."""
+    """Return one writer's events as chained segments of `size` events each.
+
+    A `packed` event stays with its `order` event, because a station writes both in one block.
+    """
     made: list[Segment] = []
-    for seq, at in enumerate(range(0, max(1, len(rows)), size), 1):
+    starts = [0, *(at + (rows[at][1] == PACKED) for at in range(size, len(rows), size))]
+    for seq, (start, end) in enumerate(pairwise([*starts, len(rows)]), 1):
         prev = made[-1].end if made else b""
-        made.append(segment(rows[at : at + size], {**header, "seq": seq, "prev": prev}))
+        made.append(segment(rows[start:end], {**header, "seq": seq, "prev": prev}))
     return made

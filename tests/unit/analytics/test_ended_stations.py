@@ -156,12 +156,12 @@ def test_a_retired_station_needs_no_log_while_its_removal_waits(has_last_entry: 
 
 def test_an_incarnation_whose_join_is_ordered_tomorrow_comes_last() -> None:
     """Its session is of today: without a place among the joins it was taken for the first one."""
-    simulation, _ = simulated.run("mixed", 548390, skew=0)
+    simulation, _ = simulated.run("mixed", 548390, skew=0, packs=0.0)
     night = run_night(simulated.stretched(simulation, 4), "2027-01-16", CarriedState())
     assert not [row for row in night.report.findings.to_pylist() if row["severity"] == "violation"]
 
 
 def test_the_clock_of_what_only_a_lost_station_had_is_known_to_nobody_else() -> None:
-    simulation, rule = simulated.run("group", 7050)
+    simulation, rule = simulated.run("group", 7050, packs=0.0)
     assert not rule
     assert not [row for row in audit(simulated.logs(simulation)).findings.to_pylist() if row["severity"] != "info"]

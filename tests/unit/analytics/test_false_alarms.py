@@ -266,7 +266,7 @@ def test_a_loss_does_not_explain_a_send_that_disappears_later(loss_is_earlier: b
 
 
 def test_a_first_device_that_joins_during_an_outage_has_lost_no_state():
-    scenario, _ = simulated.run("failover", 2, hosts=3, stations=3, wipes_count=0)
+    scenario, _ = simulated.run("failover", 2, hosts=3, stations=3, wipes_count=0, packs=0.0)
     result = audit(simulated.logs(scenario))
     kinds = {
         logged.values[3] for station in scenario.stations.values() for _, logged in station.log if logged.event == ORDER

@@ -21,6 +21,7 @@ from roamcast.analytics.report import figures, kinds, percentiles
 from roamcast.analytics.report.formatting import duration, shown
 from roamcast.analytics.report.plain import text
 from roamcast.analytics.report.summary import EXAMPLES, summary
+from roamcast.middleware.model.packs import ID_STEP
 from tests.unit.analytics import simulated
 from tests.unit.analytics.anomalies import CASES, EVIDENCE
 from tests.unit.analytics.audit_world import A, B, C, story
@@ -217,7 +218,7 @@ def by_hand(report: Report) -> tuple[np.ndarray, dict[int, int]]:
     table = report.table("deliveries")
     found = {name: table.column(name).to_numpy() for name in ("acked", "wall", "station", "slot", "n")}
     known = {(row["slot"], row["n"]) for row in report.table("messages").to_pylist()}  # unsettled, or in a backlog
-    is_known = np.array([message in known for message in zip(found["slot"], found["n"], strict=True)], bool)
+    is_known = np.array([message in known for message in zip(found["slot"], found["n"] % ID_STEP, strict=True)], bool)
     real = found["acked"] & (found["wall"] > 0) & is_known
     stations, counts = np.unique(found["station"][real], return_counts=True)
     hours = np.bincount(found["wall"][real] // HOUR % 24, minlength=24)

@@ -35,7 +35,7 @@ def wrong(report: Report) -> list[str]:
 
 @pytest.mark.parametrize("seed", FOUND_FAULTS)
 def test_seeds_that_found_a_fault(seed: int) -> None:
-    simulation, rule = simulated.run("topics", seed, family=0.0)
+    simulation, rule = simulated.run("topics", seed, family=0.0, packs=0.0)
     assert not rule
     assert not wrong(audit(simulated.logs(simulation)))
 
@@ -43,7 +43,7 @@ def test_seeds_that_found_a_fault(seed: int) -> None:
 @pytest.mark.long("1149")
 @pytest.mark.parametrize("seed", FOUND_FAULTS_WITH_JOURNALS)
 def test_seeds_that_found_a_fault_with_journals(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    simulation, folders, rule = simulated_journals.journaled("topics", seed, monkeypatch, family=0.0)
+    simulation, folders, rule = simulated_journals.journaled("topics", seed, monkeypatch, family=0.0, packs=0.0)
     assert not rule
     logs = simulated.logs(simulation, first=simulated_journals.names(simulation))
     assert not wrong(audit(logs + folders.segments()))
