@@ -547,7 +547,7 @@ class Session:
         first, self._unframed = self._unframed, 0
         if first:
             start = self._last_framed if self.may_extend_frame and self._last_framed in self.outbox.entries else first
-            if any(begin < first <= last for begin, last in self._cut(start)):
+            if start < self.outbox.highest and any(begin < first <= last for begin, last in self._cut(start)):
                 first = start
         self.may_extend_frame = False
         if again:
@@ -557,7 +557,7 @@ class Session:
 
     def _cut(self, first: int) -> list[tuple[int, int]]:
         """Form and save the packs of the messages from number `first` on, and return them."""
-        cut = self.outbox.cut(first, *self._pack_limits) if first < self.outbox.highest else []
+        cut = self.outbox.cut(first, *self._pack_limits)
         # Suppose that the pack 1 to 5 is sent at a station that fails, and that the process crashes. If the next run
         # sent 1 to 8 elsewhere, no station could deliver 6 to 8 without repeating 1 to 5.
         self._effects.save(*starmap(Packed, cut))

@@ -21,7 +21,8 @@ from tests.damage.stages import VICTIM, SteppedStage, virtual_time
 
 AGE = 900 * SECOND
 """A sample's history begins this long ago, so that its virtual time stays behind the clocks of real processes."""
-SETTINGS = {"spool-grace": "100ms", "durability": "process"}
+SETTINGS = {"spool-grace": "100ms", "durability": "process", "lowest-agent-version": "0.6.0"}
+"""Without packs, a batch fills several pages of the store with its rows."""
 
 
 class Sample:

@@ -58,11 +58,11 @@ def encode(plain: Sequence[Any]) -> bytes:
 
     cbor2 6 can swallow a KeyboardInterrupt while it encodes a list, so it gets only the other values.
     """
-    parts = [array_head(len(plain))]
-    for one in plain:
-        kind = type(one)
-        parts.append(encode(one) if kind in _ARRAYS else (kind is int and _SMALL.get(one)) or dumps(one))
-    return b"".join(parts)
+    parts = [
+        _SMALL[one] if type(one) is int and one in _SMALL else encode(one) if type(one) in _ARRAYS else dumps(one)
+        for one in plain
+    ]
+    return array_head(len(plain)) + b"".join(parts)
 
 
 class Reader:

@@ -294,7 +294,8 @@ def tell(home: Path, ailment: str, volume: Path | None = None) -> dict[str, floa
     """Run the story, and return the seconds that each duty took."""
     with ExitStack() as stack:
         backend = stack.enter_context(Backend())
-        group = stack.enter_context(closing(Cluster(home, 4, launch=machine_faults.launch)))
+        settings = {"lowest-agent-version": "0.6.0"}  # in packs, `copies` would stay within the send window
+        group = stack.enter_context(closing(Cluster(home, 4, launch=machine_faults.launch, settings=settings)))
         s3 = group.station("s3")
         if volume is not None:
             s3.directory.symlink_to(shutil.move(s3.directory, volume))

@@ -56,7 +56,8 @@ def test_positions_that_were_never_sent_are_refused_or_not_counted(tmp_path, is_
     with Cluster(tmp_path, 1, proxies=False, settings={"window-entries": "2"}) as group:
         ada = group.agent("ada")
         group.enrol(["bob"])
-        stored(*(ada.send("bob", f"m{number}") for number in range(1, 6)))
+        for number in range(1, 6):  # one by one, so that each has a position
+            stored(ada.send("bob", f"m{number}"))
         with closing(RawHost(group.credential("bob"), 1)) as bob:
             bob.attach()
             _, (last_sent, _) = bob.next_entries()

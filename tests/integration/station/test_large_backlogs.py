@@ -30,6 +30,8 @@ from tests.support.waiting import until
 PATIENCE_S = 600
 BATCH = 500
 WAITING = 3 * PAGE + BATCH
+WITHOUT_PACKS = {"lowest-agent-version": "0.6.0"}
+"""Each message is then an entry of its own."""
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def assert_each_is_logged_once(station: Station, count: int) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("count", [40_000, 1_000_000])
 def test_a_new_station_needs_little_more_memory_than_a_restart(stack, tmp_path, count):
-    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False))
+    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False, settings=WITHOUT_PACKS))
     leave_waiting(group, count)
     first = group.stations[0]
     station_command("backup", first.directory, tmp_path / "backup")
@@ -130,7 +132,7 @@ def stop_after_a_page() -> None:
 
 
 def test_each_interrupted_start_logs_a_further_page_and_the_audit_is_clean(stack, tmp_path):
-    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False))
+    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False, settings=WITHOUT_PACKS))
     leave_waiting(group, WAITING)
     second = group.join(group.stations[0])
     assert second.has_joined(PATIENCE_S)
@@ -164,7 +166,7 @@ def fail_to_read_the_second_page() -> None:
 
 
 def test_a_store_that_fails_during_the_beginning_does_not_end_the_paging(stack, tmp_path):
-    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False))
+    group = stack.enter_context(Cluster(tmp_path / "group", 1, later=1, proxies=False, settings=WITHOUT_PACKS))
     leave_waiting(group, WAITING)
     second = group.join(group.stations[0])
     assert second.has_joined(PATIENCE_S)
@@ -178,7 +180,7 @@ def test_a_store_that_fails_during_the_beginning_does_not_end_the_paging(stack, 
 
 @pytest.mark.parametrize("count", [pytest.param(BATCH, marks=pytest.mark.long), WAITING])
 def test_a_host_that_is_enrolled_before_the_first_start_does_not_displace_the_logs_beginning(stack, tmp_path, count):
-    group = stack.enter_context(Cluster(tmp_path / "group", 1, proxies=False))
+    group = stack.enter_context(Cluster(tmp_path / "group", 1, proxies=False, settings=WITHOUT_PACKS))
     leave_waiting(group, count)
     (station,) = group.stations
     station_command("backup", station.directory, tmp_path / "backup")
