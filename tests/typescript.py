@@ -12,7 +12,7 @@ from tests.support.tools import find_tool
 PACKAGE = Path(__file__).parents[1] / "mh_agent/typescript"
 
 
-def npm(*arguments, cwd=PACKAGE):
+def npm(*arguments: str | Path, cwd: Path = PACKAGE) -> str:
     """Run npm, and return its standard output. A failure fails the test with all output."""
     done = subprocess.run(["npm", *arguments], cwd=cwd, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -20,7 +20,7 @@ def npm(*arguments, cwd=PACKAGE):
 
 
 @functools.cache
-def built():
+def built() -> Path:
     """Return the package's folder, with `node_modules` and `dist` up to date. Without Node.js, see `find_tool`."""
     find_tool("node")
     find_tool("npm")
@@ -32,7 +32,7 @@ def built():
     return PACKAGE
 
 
-def _make(folder, sources, *command):
+def _make(folder: str, sources: list[Path], *command: str) -> None:
     """Run the npm command, unless it has already made the folder from these sources."""
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in sorted(sources))).hexdigest()
     stamp = PACKAGE / "build" / f"{folder}.sha256"

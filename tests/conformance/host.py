@@ -8,7 +8,7 @@ import json
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import pytest
 
@@ -21,7 +21,8 @@ Json = dict[str, Any]
 class Adapter(Protocol):
     """A running adapter: a process, or a browser's tab."""
 
-    running: bool
+    @property
+    def running(self) -> bool: ...
 
     def write(self, line: str) -> None: ...
 
@@ -41,7 +42,7 @@ class Refusal(AssertionError):
 
     def __init__(self, answer: Json) -> None:
         super().__init__(f"the agent reports an error: {answer}")
-        self.code = answer.get("code")
+        self.code: str = answer.get("code", "")
 
 
 class Host:
@@ -102,7 +103,7 @@ class Host:
     def answer(self, id: int) -> Json:
         with self._arrived:  # the usual case, without the delay of polling
             self._arrived.wait_for(lambda: id in self.answers, 1)
-        answer = self.wait(lambda: self.answers.get(id), f"the answer to command {id}")
+        answer: Json = self.wait(lambda: self.answers.get(id), f"the answer to command {id}")
         if answer["type"] == "error":
             raise Refusal(answer)
         return answer
@@ -168,11 +169,12 @@ class Host:
 
     @property
     def station(self) -> str | None:
-        return self.call("status")["station"]
+        return cast(str | None, self.call("status")["station"])
 
     def shows(self, **wanted: Any) -> Json:
         """Wait for a status with these values, and return it."""
-        return self.wait(lambda: wanted.items() <= (now := self.call("status")).items() and now, f"the status {wanted}")
+        what = f"the status {wanted}"
+        return cast(Json, self.wait(lambda: wanted.items() <= (now := self.call("status")).items() and now, what))
 
     def receipt(self, sent: Json) -> Json:
         return self.call("receipt", of=sent["id"])
@@ -183,7 +185,7 @@ class Host:
     def attached(self, *, but: str | None = None) -> str:
         """Wait for a session at any station except `but`, and return the station."""
         what = "a session" if but is None else f"a session at another station than {but}"
-        return self.wait(lambda: (station := self.station) != but and station, what)
+        return cast(str, self.wait(lambda: (station := self.station) != but and station, what))
 
     def detached(self) -> None:
         self.wait(lambda: self.station is None, "the end of the session")
@@ -202,7 +204,8 @@ class Host:
         return [event for event in self.printed("event") if {"kind": kind, **fields}.items() <= event.items()]
 
     def expect(self, kind: str, **fields: Any) -> Json:
-        return self.wait(lambda: self.events(kind, **fields), f"an event {kind} with {str(fields)[:200]}")[0]
+        what = f"an event {kind} with {str(fields)[:200]}"
+        return cast(Json, self.wait(lambda: self.events(kind, **fields), what)[0])
 
     def bodies_through(self, last: str) -> list[str]:
         """Wait for the message `last`, and return the bodies of all durable messages of this run."""
@@ -211,4 +214,4 @@ class Host:
 
     def end(self) -> str:
         """Wait until the agent has ended by itself, and return the code."""
-        return self.wait(lambda: self.printed("ended"), "the agent's end")[0]["code"]
+        return cast(str, self.wait(lambda: self.printed("ended"), "the agent's end")[0]["code"])

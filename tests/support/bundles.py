@@ -33,7 +33,7 @@ def bundle(entry: Path, output: Path, *options: str) -> Path:
     modules = built() / "node_modules"
     command = [modules / ".bin/esbuild", entry, "--bundle", "--platform=node", "--format=esm", "--log-level=warning"]
     command += [f"--banner:js={REQUIRE}", f"--outfile={output}", *options]
-    subprocess.run(command, check=True, timeout=300)
+    subprocess.run(list(map(str, command)), check=True, timeout=300)
     return output
 
 
