@@ -129,6 +129,11 @@ class Host:
         for id in self.ask_ack(through):
             self.answer(id)
 
+    def finish(self, *bodies: str) -> None:
+        """Wait for each of these messages in turn, and acknowledge only that one."""
+        for body in bodies:
+            self.call("ack", event=self.expect("message", body=body)["event"])
+
     def ask_ack(self, through: Json | None = None) -> list[int]:
         """As `ack`, without waiting for the answers."""
         events = self.printed("event")

@@ -15,7 +15,6 @@ from tests.conformance.agents import ADAPTERS
 from tests.conformance.host import Host
 from tests.conformance.processes import PythonAdapter
 from tests.conformance.scene import Scene, new_group, next_message, send_all, send_together, texts
-from tests.conformance.scripted.test_acknowledgements import ack
 
 pytestmark = [pytest.mark.packs, pytest.mark.in_ci("python", "node", "kotlin")]
 
@@ -46,7 +45,7 @@ def test_a_killed_recipient_continues_within_a_pack(scene: Scene) -> None:
     peer, host = scene.peer(), scene.host(acknowledge="manual")
     send_together(peer, host, [*"abcdef"])
     host.bodies_through("f")
-    ack(host, "d", "a", "c")
+    host.finish("d", "a", "c")
     host.kill()
     host = scene.again(host)
     send_together(peer, host, ["end"])
@@ -73,7 +72,7 @@ def test_a_new_process_continues_a_topics_pack_at_another_station(scene: Scene) 
     peer.broadcast_many([*"abcdef"], topic, ttl=600)
     host.bodies_through("f")
     host.settle_at("s1")
-    ack(host, "e", "b")
+    host.finish("e", "b")
     host.kill()
     scene.group.station("s1").kill()
     host = scene.again(host)
@@ -103,7 +102,7 @@ def test_a_killed_sender_resends_its_packs_at_another_station(scene: Scene, tmp_
         calls = [(host.name, [*"abcd"]), ("nobody", [*"no"]), (host.name, [*"efgh"])]
         keys = [sender.call("send_many", to=to, bodies=bodies)["keys"] for to, bodies in calls]
         host.bodies_through("h")
-        ack(host, "b", "f", "a")
+        host.finish("b", "f", "a")
         sender.kill()
         scene.group.station("s1").kill()
         host.kill()

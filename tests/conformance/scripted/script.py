@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
 import zmq.asyncio
 
 from roamcast.middleware.model import host_frames as frames
@@ -26,6 +27,7 @@ from tests.conformance.scripted.station import Connection, Station, station_cloc
 from tests.support.waiting import TIMEOUT_S
 
 NAME = "ada"
+with_and_without_a_token = pytest.mark.parametrize("has_token", [False, True], ids=["cursor", "token"])
 
 
 def mail(n: int, body: str, slot: int = 1, **fields: Any) -> Item:

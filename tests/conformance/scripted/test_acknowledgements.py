@@ -10,23 +10,18 @@ from tests.conformance.scripted.station import station_clock
 pytestmark = pytest.mark.in_ci("python", "node", "kotlin")
 
 
-def ack(host, *bodies):
-    for body in bodies:
-        host.call("ack", event=host.expect("message", body=body)["event"])
-
-
 def test_a_crash_repeats_exactly_the_unacknowledged_events(script):
     host, session = script.open(), script.accept()
     session.deliver(*(mail(n, body) for n, body in enumerate("abcde", 1)))
     host.bodies_through("e")
-    ack(host, "e", "c", "c", "a")
+    host.finish("e", "c", "c", "a")
 
     host = script.crash()
     session = script.accept()
     assert session.hello.cursor == 4, "unfinished events do not hold back the stream"
     session.deliver(mail(6, "f"), mail(7, "g"))
     assert host.bodies_through("g") == ["b", "d", "f", "g"], "unfinished events come first"
-    ack(host, "g", "b")
+    host.finish("g", "b")
 
     host = script.crash()
     script.accept().deliver(mail(8, "end"))
@@ -45,7 +40,7 @@ def test_every_kind_of_event_comes_again_unchanged(script):
     kept = mail(1, "kept", kind=Kind.RETAINED, topic="news", hlc=1, time=now, expires=now + 600_000_000)
     session.deliver_at((JOINED_AT + 1, session.own(2, 1, Kind.SUB, topic="news")), (JOINED_AT + 1, kept))
     session.deliver(Item(1, 3, "bob", 7, 5, Kind.ONLINE, b"", "$presence/bob", now), mail(4, "done"))
-    ack(host, "done")
+    host.finish("done")
     unfinished = host.printed("event")[:-1]
     assert len(unfinished) == 5
 

@@ -6,10 +6,8 @@ import pytest
 
 from roamcast.middleware.model.host_frames import JOINED_AT, Ack, Data, Ping, TopicData
 from roamcast.middleware.model.rows import Item, Kind, entry
-from tests.conformance.scripted.script import grant, mail
+from tests.conformance.scripted.script import grant, mail, with_and_without_a_token
 from tests.conformance.scripted.station import station_clock
-
-with_and_without_a_token = pytest.mark.parametrize("has_token", [False, True], ids=["cursor", "token"])
 
 
 def kinds_through(host, last):

@@ -11,9 +11,7 @@ from roamcast.middleware.model import payloads
 from roamcast.middleware.model.host_frames import Ack, Data, Ping
 from roamcast.middleware.model.rows import Kind
 from roamcast.transport.wire.properties import encode_properties
-from tests.conformance.scripted.script import NAME, Script, Session, grant, mail, pack
-from tests.conformance.scripted.test_acknowledgements import ack
-from tests.conformance.scripted.test_inbox import with_and_without_a_token
+from tests.conformance.scripted.script import NAME, Script, Session, grant, mail, pack, with_and_without_a_token
 from tests.support.waiting import TIMEOUT_S
 
 pytestmark = [pytest.mark.packs, pytest.mark.in_ci("python", "node", "kotlin")]
@@ -39,7 +37,7 @@ def test_a_crash_repeats_exactly_the_unacknowledged_messages(script: Script, has
     host = script.open()
     script.accept(grant=token).deliver(items[0])
     host.bodies_through("f")
-    ack(host, "d", "a", "c")
+    host.finish("d", "a", "c")
 
     host = script.crash()
     session = script.accept(grant=token)
@@ -47,7 +45,7 @@ def test_a_crash_repeats_exactly_the_unacknowledged_messages(script: Script, has
     assert not has_token or not any(session.hello.token.acked), "the token passes only whole packs"
     session.deliver(*items)
     assert host.bodies_through("end") == [*"bef", "end"], "a pack continues behind its acknowledged messages"
-    ack(host, "f")
+    host.finish("f")
 
     host = script.crash()
     session = script.accept(grant=grant((0, 1), (0, 9)) if has_token else None)
@@ -61,12 +59,12 @@ def test_open_packs_are_recognised_under_other_ids_and_in_another_order(script: 
     first, second = pack(1, "abc", slot=2), pack(1, "xyz", sender="cid")
     host = script.open()
     script.accept(grant=grant()).deliver(first)
-    ack(host, "a")
+    host.finish("a")
 
     host = script.crash()
     script.accept(grant=grant(), gap=True).deliver(second)
     host.bodies_through("z")
-    ack(host, "x", "y")
+    host.finish("x", "y")
 
     host = script.crash()
     script.accept(grant=grant(past=(0, 1))).deliver(replace(first, slot=0, n=4), second, mail(2, "end"))
