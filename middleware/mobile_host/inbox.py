@@ -199,7 +199,7 @@ class Inbox:
         """The session's entries after the cursor, in order of position."""
         self._queued_packed = 0
         """By how many their messages exceed them."""
-        self._open_packs = OpenPacks(image.open_packs)
+        self.open_packs = OpenPacks(image.open_packs)
         self._dequeued = 0
         """The total number of entries that have left the buffer. It orders notices and live messages among them."""
         self._delivered: deque[Entry | Part | Notice] = deque()
@@ -579,7 +579,7 @@ class Inbox:
     def _take_from_pack(self, entry: Entry, item: Item, own: bool, is_over: bool) -> Delivered | None:
         """Deliver the next message of the pack at the head of the buffer, or skip its rest if it has expired."""
         if (pack := entry.pack) is None:
-            pack = entry.pack = self._open_packs.open(item)
+            pack = entry.pack = self.open_packs.open(item)
             self._buffered_packed -= pack.given
         behind = item.count - pack.given - 1
         if is_over or not behind:
@@ -592,18 +592,19 @@ class Inbox:
             return None
         bodies = self._bodies or packs.unpack(item.body, item.count)
         token = self._token = self._token + 1
+        message_id = (entry.slot, entry.n + behind * packs.ID_STEP)
         if behind:
             pack.given += 1
             self._buffered_packed -= 1
             self._bodies = bodies
-            self._delivered.append(Part(token, pack, pack.given))
+            self._delivered.append(Part(token, pack, pack.given, message_id))
         else:
             entry.token = token
             self._bodies = []
             self._delivered.append(entry)
         return Delivered(
             token,
-            (entry.slot, entry.n + behind * packs.ID_STEP),
+            message_id,
             item.sender,
             item.incarnation32,
             item.number - behind,
@@ -622,7 +623,9 @@ class Inbox:
         # The entry counts as delivered. Suppose that the host skips message 2, delivers 3, and moves to a station whose
         # clock is a minute behind. That station replays 2 as unexpired, and the application would get it after 3.
         entry.token = self._skipped_after = self._token
-        entry.fingerprint = None
+        # A resend that has not expired at another station must not repeat the delivered start of a pack.
+        pack, row = entry.pack, entry.fingerprint
+        entry.fingerprint = pack.row(row) if row and pack and pack.given else None
         if item.is_placeholder and not entry.retained:  # the station's window counts the omitted body: ACK at once
             entry.size = self._settings.ack_bytes
         self._delivered.append(entry)
@@ -656,11 +659,11 @@ class Inbox:
         in_session: list[Entry] = []
         presences: list[PresenceValue] = []
         has_transfer = False
-        parts: dict[OpenPack, int] = {}
+        parts: dict[OpenPack, Part] = {}
         while delivered and delivered[0].token <= token:
             entry = delivered.popleft()
             if type(entry) is Part:
-                parts[entry.pack] = entry.count
+                parts[entry.pack] = entry
                 continue
             if not isinstance(entry, Entry):
                 notices.append(entry)
@@ -668,7 +671,7 @@ class Inbox:
             entry.acked = True
             if entry.pack is not None:
                 parts.pop(entry.pack, None)
-                self.facts += self._open_packs.close(entry.pack)
+                self.facts += self.open_packs.close(entry.pack)
             if entry.transfer is not None:
                 self.pages.acknowledge(entry.transfer, entry.number if entry.retained else 0, entry.size)
                 has_transfer = True
@@ -688,8 +691,8 @@ class Inbox:
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
-        for pack, count in parts.items():
-            self.facts.append(self._open_packs.acknowledge(pack, count))
+        for part in parts.values():
+            self.facts.append(self.open_packs.acknowledge(part))
         if has_transfer:
             self.facts += self.pages.take_unsaved()
         if presences:

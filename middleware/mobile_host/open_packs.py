@@ -12,7 +12,7 @@ from typing import final
 
 from roamcast.middleware.mobile_host.fingerprints import fingerprint_of, key_of, row_of
 from roamcast.middleware.mobile_host.optional_facts import PackAcked, update_open_packs
-from roamcast.middleware.model.rows import Item
+from roamcast.middleware.model.rows import Item, MessageId
 
 
 @dataclass(slots=True, eq=False)
@@ -25,6 +25,10 @@ class OpenPack:
     acked: int = 0
     """The number of those that are acknowledged."""
 
+    def row(self, received: bytes) -> bytes:
+        """Return the pack's row under the id in the row `received`, which may be that of a placeholder."""
+        return received.removesuffix(fingerprint_of(received)) + self.fingerprint[:-1]
+
 
 @final
 @dataclass(slots=True)
@@ -35,6 +39,7 @@ class Part:
     pack: OpenPack
     count: int
     """The number of the pack's messages up to this one."""
+    id: MessageId
 
 
 class OpenPacks:
@@ -43,6 +48,8 @@ class OpenPacks:
     def __init__(self, stored: dict[bytes, int]) -> None:
         self._packs = {fingerprint: OpenPack(fingerprint, count, count) for fingerprint, count in stored.items()}
         self._saved = dict(stored)
+        self.last_acked: dict[int, int] = {}
+        """Slot -> the `n` in the id of the last `Part` that this process has acknowledged."""
 
     def open(self, item: Item) -> OpenPack:
         """Return the progress in a pack whose turn has come."""
@@ -51,10 +58,12 @@ class OpenPacks:
             fingerprint = next((known for known in self._packs if key_of(known) == key_of(fingerprint)), fingerprint)
         return self._packs.setdefault(fingerprint, OpenPack(fingerprint))
 
-    def acknowledge(self, pack: OpenPack, count: int) -> PackAcked:
-        """Return the fact that `count` messages of the pack are acknowledged."""
-        pack.acked = count
-        fact = PackAcked(pack.fingerprint, count)
+    def acknowledge(self, part: Part) -> PackAcked:
+        """Return the fact that a pack is acknowledged up to `part`."""
+        part.pack.acked = part.count
+        slot, n = part.id
+        self.last_acked[slot] = n
+        fact = PackAcked(part.pack.fingerprint, part.count)
         for dropped in update_open_packs(self._saved, fact):
             self._packs.pop(dropped, None)
         return fact

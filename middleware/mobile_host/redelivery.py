@@ -92,7 +92,7 @@ class Redelivery:
         if delivery.retained:  # outside the order of its origin; it is new if its SUB is
             return delivery.place != self._fresh_sub
         slot, n = delivery.id
-        rank = n % ID_STEP * MESSAGES_MAX - n // ID_STEP
+        rank = _rank(n)
         is_repeated = rank <= self._given.get(slot, 0)
         if not is_repeated:
             self._given[slot] = rank
@@ -175,8 +175,12 @@ class Redelivery:
         self._save()
 
     def _unacknowledged(self, marks: dict[int, int]) -> dict[int, int]:
-        seen = self._inbox.seen
-        return {slot: rank for slot, rank in marks.items() if rank > seen.get(slot, 0) * MESSAGES_MAX}
+        seen, within = self._inbox.seen, self._inbox.open_packs.last_acked
+        return {
+            slot: rank
+            for slot, rank in marks.items()
+            if rank > seen.get(slot, 0) * MESSAGES_MAX and rank > _rank(within.get(slot, 0))
+        }
 
     def _save(self) -> None:
         """Save this session's marks, which are ahead of what was given, or the exact ones if it has none."""
@@ -186,6 +190,11 @@ class Redelivery:
         self._effects.save(Given(entries, self._boot if self._saved else "", self.doubt))
         if not self._saved and any(rank % MESSAGES_MAX for rank in marks.values()):
             self._effects.save(Unread(tuple(-marks.get(slot, 0) % MESSAGES_MAX for slot in range(max(marks) + 1))))
+
+
+def _rank(n: int) -> int:
+    """Return the mark that ends with the message whose id has this `n`."""
+    return n % ID_STEP * MESSAGES_MAX - n // ID_STEP
 
 
 def _ranks(ids: Iterable[tuple[int, int]]) -> dict[int, int]:

@@ -161,3 +161,34 @@ def test_a_drain_ends_only_with_the_last_message_of_a_pack(script: Script) -> No
     script.answer(serve, lambda new: new.received(Ping, cursor=0), "a PING that acknowledges the pack")
     assert host.answer(drain)["complete"]
     assert host.bodies_through("f") == [*"abcdef"]
+
+
+@pytest.mark.needs("hold")
+def test_the_resend_of_a_pack_whose_rest_has_expired_repeats_nothing(script: Script) -> None:
+    """The station in slot 2 is lost with the only copy. By the next station's clock, the resend has not expired yet."""
+    host, session = script.open(), script.accept(grant=grant())
+    host.call("hold")
+    reading = session.welcomed.reading
+    item = pack(1, "abc", slot=2, time=reading, expires=reading + 3_000_000)
+    session.deliver(item)
+    host.finish("a")
+    time.sleep(3.1)
+    host.call("release")
+    session.expect(Ack | Ping, cursor=0)
+    session.end()
+    script.accept(grant=grant(), gap=True).deliver(replace(item, slot=1, expires=reading + MINUTE), mail(2, "end"))
+    assert host.bodies_through("end").count("a") == 1, "a pack that was delivered in part is remembered"
+
+
+@pytest.mark.needs("hold", "receipts")
+def test_the_acknowledged_start_of_a_pack_causes_no_doubt_about_later_messages(script: Script) -> None:
+    host, session, item = script.open(), script.accept(grant=grant()), pack(1, "abc", slot=2)
+    host.call("hold")
+    session.deliver(item)
+    host.finish("a")
+    host.close()
+
+    host = script.open()
+    script.accept(grant=grant(), gap=True).deliver(replace(item, slot=1), mail(2, "end"))
+    assert host.bodies_through("end") == [*"bc", "end"]
+    assert not any(event["redelivered"] for event in host.events("message"))
