@@ -148,7 +148,7 @@ class Admission:
         elif frame.epoch <= highest:
             station.send_to_host(channel, Stale(highest))
         elif frame.version < station.settings.lowest_version:  # after STALE, which answers the bridge's probe
-            station.refuse(channel, "version", _too_old(frame.version, station.settings.lowest_version))
+            station.refuse(channel, "version", self._too_old(host, frame))
         elif frame.epoch > highest + EPOCH_LEAP_MAX or frame.incarnation == 0:
             station.refuse(channel, "bad-hello", "epoch or incarnation out of range")
         elif frame.first_unacked > CLAIMED_NUMBER_MAX:
@@ -218,7 +218,7 @@ class Admission:
         lowest = station.settings.lowest_version
         for attempt in [attempt for attempt in self.attempts.values() if attempt.hello.version < lowest]:
             self.cancel(attempt)
-            station.refuse(attempt.channel, "version", _too_old(attempt.hello.version, lowest))
+            station.refuse(attempt.channel, "version", self._too_old(attempt.host_id.number, attempt.hello))
         for session in list(station.channels.values()):
             self.sessions.end(session.record, NoSession(), "the lowest admitted version has risen")
 
@@ -463,13 +463,14 @@ class Admission:
         blocker = 0 if attempt.former == station.own else attempt.former
         station.send_to_host(attempt.channel, Wait(reason, blocker, attempt.since, remaining))
 
-
-def _too_old(version: tuple[int, int], lowest: tuple[int, int]) -> str:
-    theirs, ours = (".".join(map(str, each)) for each in (version, lowest))
-    return (
-        f"the agent offers host link {theirs}, and this station requires {ours}; "
-        f"upgrade the agent to Roamcast {RELEASES[lowest]} or later, which keeps its state and its messages"
-    )
+    def _too_old(self, host: int, hello: Hello) -> str:
+        """Return the text of the refusal `version`. It names the host, because the station logs it too."""
+        lowest = self.station.settings.lowest_version
+        theirs, ours = (".".join(map(str, each)) for each in (hello.version, lowest))
+        return (
+            f"the agent of {self.station.name_of(host)} offers host link {theirs}, and this station requires {ours}; "
+            f"upgrade the agent to Roamcast {RELEASES[lowest]} or later, which keeps its state and its messages"
+        )
 
 
 def _token_past(hello: Hello) -> Vector:

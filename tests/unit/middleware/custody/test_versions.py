@@ -33,7 +33,7 @@ def test_an_older_agent_is_refused_with_the_upgrade_step(net, pair, minor, slot)
     a, b = pair
     (answer,) = answers_without_effect(net, a, slot, version=(1, minor), token=None)
     assert isinstance(answer, Refused) and answer.code == "version"
-    assert f"offers host link 1.{minor}" in answer.text and "requires 1.7" in answer.text
+    assert f"the agent of a offers host link 1.{minor}" in answer.text and "requires 1.7" in answer.text
     assert "upgrade the agent to Roamcast 0.6.0 or later" in answer.text
     b.write(b"m")
     assert a.got == [b"m"], "the open session continues"
