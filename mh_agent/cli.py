@@ -316,6 +316,11 @@ def _problem_text(status: Status) -> str | None:
     return None if problem == SAME_PASS else problem
 
 
+def _needs_upgrade(status: Status) -> bool:
+    """Return whether the agent has ended over its version, which keeps its queued messages for a later release."""
+    return (status["problem"] or "").startswith("version:")
+
+
 def _wait_text(waiting: Waiting | None) -> str | None:
     if waiting is None:
         return None
@@ -346,7 +351,7 @@ def _send(options: argparse.Namespace) -> int:
     outcome: str = receipt.state
     if receipt.reason == "not-attached":
         outcome = receipt.reason
-    elif outcome in ("pending", "unknown") and status["state"] == "ended":
+    elif outcome in ("pending", "unknown") and status["state"] == "ended" and not _needs_upgrade(status):
         outcome = NEVER_SENT
     if outcome in ("stored", "sent"):
         return EXIT_OK

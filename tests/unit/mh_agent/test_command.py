@@ -15,14 +15,15 @@ from roamcast.middleware.model.host_frames import Data, Refused, Replaced
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("answer", "code", "why"),
     [
-        (Replaced(0), "replaced: a newer incarnation of this host has joined"),
-        (Refused("revoked", "this host was revoked"), "revoked: this host was revoked"),
+        (Replaced(0), 3, "never to be sent: replaced: a newer incarnation of this host has joined"),
+        (Refused("revoked", "this host was revoked"), 3, "never to be sent: revoked: this host was revoked"),
+        (Refused("version", "upgrade the agent"), 4, "pending: version: upgrade the agent"),
     ],
 )
 def test_a_membership_that_has_ended_is_reported_at_once(
-    credential: Path, station: Any, capsys: pytest.CaptureFixture[str], answer: Any, why: str
+    credential: Path, station: Any, capsys: pytest.CaptureFixture[str], answer: Any, code: int, why: str
 ) -> None:
     codes: list[int] = []
     command = ["send", str(credential), "--all", "hello", "--timeout", "60"]
@@ -32,8 +33,8 @@ def test_a_membership_that_has_ended_is_reported_at_once(
     station.expect(Data)
     station.send(answer)
     sender.join(20)
-    assert codes == [3], "it must not wait for its timeout"
-    assert f"mh-agent: never to be sent: {why}" in capsys.readouterr().err
+    assert codes == [code], "it must not wait for its timeout"
+    assert f"mh-agent: {why}" in capsys.readouterr().err
 
 
 def test_a_message_without_an_audience_is_not_sent_to_everybody(credential, capsys):
