@@ -22,7 +22,9 @@ from roamcast.mss_station.cli.changes import warn
 from roamcast.mss_station.cli.dev_backend import Backend
 from roamcast.mss_station.cli.output import ExitCode
 from roamcast.mss_station.cli.overview import SUMMARIES
+from roamcast.mss_station.config.agent_versions import LOWEST_AGENT_VERSION, OLDEST
 from roamcast.mss_station.config.profiles import BACKEND, OPEN_SIGNUP, PROFILES, Profile
+from roamcast.mss_station.config.schema import setting_key
 from roamcast.mss_station.errors import UsageError
 from roamcast.mss_station.monitoring.health import Reason
 from roamcast.mss_station.setup import development, development_backend
@@ -172,6 +174,7 @@ def dev(options: argparse.Namespace) -> int | str:
         with _uninterrupted():
             development.prepare(directory, options.port, stack, profile, options.lowest_agent_version)
         _compare_profile(directory, profile, has_backend)
+        _compare_version(directory, options.lowest_agent_version)
         relay = None
         if (has_backend or options.relay is not None) and Admin(directory).health().reason is Reason.STOPPED:
             relay = _start_relay(directory, options.relay or 0, stack)
@@ -218,6 +221,14 @@ def _compare_profile(directory: Path, profile: Profile | None, has_backend: bool
         warn([f"the existing station differs from the profile in {names}; to change that: {command}"])
     elif profile is None and has_backend and not development.is_restricted(directory):
         warn([f"at this station, every user's device can write to all others; to change that: {command}"])
+
+
+def _compare_version(directory: Path, wanted: str | None) -> None:
+    """Warn if an existing station has another lowest agent version than the option."""
+    for each in differences(directory, {LOWEST_AGENT_VERSION: wanted} if wanted else {}):
+        command = shlex.join(["mss-station", "config", "set", str(directory), setting_key(each.name), each.wanted])
+        remedy = "it cannot be lowered, so choose a new directory" if wanted == OLDEST else f"to change that: {command}"
+        warn([f"the existing station's {each.name} is {each.present}; {remedy}"])
 
 
 def _already_running(options: argparse.Namespace, directory: Path) -> str:

@@ -106,6 +106,16 @@ def test_with_a_profile_hosts_reach_only_the_backend_and_the_named_topics(start,
     assert "differs from the profile in sender-rate;" in again.stderr
 
 
+@pytest.mark.parametrize(
+    ("first", "then", "remedy"), [("0.7.0", "0.6.0", "choose a new directory"), ("0.6.0", "0.7.0", "config set")]
+)
+def test_another_lowest_agent_version_for_an_existing_station_is_reported(start, tmp_path, first, then, remedy):
+    _, log = start(tmp_path / "demo", "--enrol", "ada", "--lowest-agent-version", first)
+    assert "lowest-agent-version" not in log.read_text()
+    again = run_forked("mss-station", "dev", tmp_path / "demo", "--lowest-agent-version", then)
+    assert f"lowest-agent-version is {first};" in again.stderr and remedy in again.stderr
+
+
 @pytest.mark.parametrize("missing", ["", "station.toml"])
 def test_a_production_directory_is_left_unchanged(tmp_path, capsys, missing):
     addresses = ["--hosts", "127.0.0.1:7001", "--stations", "127.0.0.1:7002"]
