@@ -287,7 +287,7 @@ class Agent:
 
         All of them are queued, in order, or none is: if the call raises, no message is sent, and a crash leaves all or
         none in the state. Once queued, they are separate messages: each has its own outcome, and other messages can
-        come between them. A batch with a `ttl` travels as one frame per message.
+        come between them.
 
         Args:
             bodies: The bodies, each as for `broadcast`. Together they must fit the outbox.
