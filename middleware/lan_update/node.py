@@ -47,6 +47,10 @@ Sign = Callable[[Entry], bytes]
 """Returns this node's signature over an entry's key, version, value and `after`."""
 
 
+def _no_key(key: str) -> bool:
+    return False
+
+
 class LanNode:
     """The replica of one process. Call every method but the queries between `begin` and `flush`.
 
@@ -72,8 +76,8 @@ class LanNode:
         role: Role,
         sign: Sign,
         verify: Verify,
-        stands_alone: Callable[[str], bool] = lambda key: False,
-        is_permanent: Callable[[str], bool] = lambda key: False,
+        stands_alone: Callable[[str], bool] = _no_key,
+        is_permanent: Callable[[str], bool] = _no_key,
     ) -> None:
         self._own = own
         self._boot = boot
