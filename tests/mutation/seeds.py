@@ -100,9 +100,9 @@ KILLS = (
     Kill("token_given_ignored", "failover", 1, "order"),
     Kill("lifetime_ignored", "ttl", 14, "late"),
     Kill("expired_on_arrival", "ttl", 1, "stalled by an outage"),
-    Kill("lifetime_restarts", "ttl", 22, "late", LATE_RESENDS),
-    Kill("sent_message_expires", "ttl", 12, "expired wrongly"),
-    Kill("hole", "upgrade", 8, "order", HEADER_ONLY),
+    Kill("lifetime_restarts", "ttl", 3, "late", LATE_RESENDS),
+    Kill("sent_message_expires", "ttl", 15, "expired wrongly"),
+    Kill("hole", "upgrade", 9, "order", HEADER_ONLY),
     # A station writes a log entry before it acknowledges the entry, a position before it sends the entry to a host,
     # a host's state with the entry that changes it, a record before WELCOME or STATE, and a spool with its record.
     Kill("disk:PutRow", "mixed", 1, "false rollback", NO_FAMILY),
@@ -111,7 +111,7 @@ KILLS = (
     Kill("receipts_unproven", "rollback", 27, "silent loss", {}),
     Kill("disk:PlaceRow", "mixed", 20, "logs do not drain", NO_FAMILY),
     Kill("disk:PutRecord", "mixed", 24, "state lost", NO_FAMILY),
-    Kill("disk:PutHostState", "mixed", 1, "gap without cause", NO_FAMILY),
+    Kill("disk:PutHostState", "mixed", 59, "gap without cause", NO_FAMILY),
     Kill("disk:DropRecord", "mixed", 1, "no quiescence", NO_FAMILY),
     Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
@@ -160,7 +160,7 @@ KILLS = (
     Kill("own_for_all", "composite", 1, "not stable"),
     Kill("stable_for_all", "composite", 3, "not known stable"),
     Kill("views_near", "composite", 2, "logs do not drain"),
-    Kill("any_mark", "composite", 60, "not stable"),
+    Kill("any_mark", "composite", 17, "not stable"),
     # Live messages among durable ones.
     Kill("live_floor", "mixed-live", 6, "live order", NO_FAMILY),
     Kill("live_front", "mixed-live", 6, "live order", NO_FAMILY),
@@ -299,8 +299,6 @@ KILLS = (
     Kill("not_loaded", SINGLE_ITEM, 1, "store regressed"),
     Kill("single_item_raw_clock", SINGLE_ITEM, 1, "store regressed", {"skew": 1_000_000}),
     Kill("stamp_alone", SINGLE_ITEM, 4, "late", {"kind": "chain", "updates": 12, "skew": 1_000_000_000}),
-    # Seeds that once revealed a bug, each with the mutant that undoes the fix.
-    Kill("live_unheld", "mixed-live", 9108103, "live order", {**NO_FAMILY, "claims_ticks_max": 1}),
 )
 
 DRIFTED_SEEDS = {

@@ -14,7 +14,8 @@ from tests.tiers import sample_size
     ids=["lone", "pair", "absent peer"],
 )
 def test_no_loss_is_silent(options: dict[str, int], reached: str) -> None:
-    results = [run_rollback(seed, overrides=options) for seed in range(sample_size(full=8, long=60))]
+    seeds = range(16, 16 + sample_size(full=8, long=60))  # few seeds reach a fork, and these eight have several
+    results = [run_rollback(seed, overrides=options) for seed in seeds]
     assert [(result.seed, result.rule, result.witness) for result in results if result.rule] == []
     assert any(result.counts[reached] for result in results)
 

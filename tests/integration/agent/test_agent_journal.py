@@ -8,6 +8,7 @@ import textwrap
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ LATE_S = 4.0
 LISTENER = """
     import random, signal, sys, time
     from roamcast.mh_agent import Agent
+    from roamcast.middleware.model.packs import ID_STEP
     rng, stopped = random.Random(sys.argv[4]), []
     signal.signal(signal.SIGTERM, lambda *_: stopped.append(True))
     def note(what, *values):
@@ -31,7 +33,7 @@ LISTENER = """
         held = []
         while (message := agent.receive(0.5)) is not None or not stopped:
             if message is not None:
-                note("delivered", *message.id)
+                note("delivered", message.id[0], message.id[1] % ID_STEP, message.key[2])
                 held.append(message)
                 if rng.random() < 0.3:
                     note("acking")
@@ -46,9 +48,9 @@ class Boot:
     """The log of one application process, and when that process was killed (0: it was not)."""
 
     killed_at: float = 0.0
-    acked: list[tuple[float, tuple[int, int]]] = field(default_factory=list)
-    """(time, id) of the acknowledged messages, in delivery order."""
-    unsure: list[tuple[int, int]] = field(default_factory=list)
+    acked: list[tuple[float, tuple[int, ...]]] = field(default_factory=list)
+    """The acknowledged messages in delivery order, each as a time with its entry's slot and n and its own number."""
+    unsure: list[tuple[int, ...]] = field(default_factory=list)
     """Delivered messages whose acknowledgement was in progress when the process ended."""
 
 
@@ -57,7 +59,7 @@ def read_boot(log: Path, killed_at: float) -> Boot:
     for line in log.read_text().splitlines():
         at, what, *values = line.split()
         if what == "delivered":
-            delivered.append((int(values[0]), int(values[1])))
+            delivered.append(tuple(map(int, values)))
         elif what == "acking":
             boot.unsure = delivered
         elif what == "acked":
@@ -104,7 +106,8 @@ def check_journal(boots: list[Boot], segments: list[Segment]) -> None:
     assert len(segments) == len(boots), "one day, less than 16 MiB: one segment per boot"
     journalled = [each for segment in segments for each in delivered_in(segment)]
     assert len(set(journalled)) == len(journalled), "no message is journalled twice"
-    places = [place(e, c) for segment in segments for e, c in columns_of(segment, GIVEN, "e", "c")]
+    given = [row for segment in segments for row in columns_of(segment, GIVEN, "e", "c", "slot", "n")]
+    places = [place(e, c) for (e, c, _, _), _ in groupby(given)]  # the messages of a pack share these four
     assert places == sorted(set(places)), "positions increase, also across sessions"
     for number, (boot, segment) in enumerate(zip(boots, segments, strict=True)):
         rows = delivered_in(segment)
@@ -130,5 +133,5 @@ def columns_of(segment: Segment, event: str, *names: str) -> list[tuple[Any, ...
     return list(zip(*(columns[name] for name in names or ("seq",)), strict=True)) if columns else []
 
 
-def delivered_in(segment: Segment) -> list[tuple[int, int]]:
-    return columns_of(segment, GIVEN, "slot", "n")
+def delivered_in(segment: Segment) -> list[tuple[int, ...]]:
+    return columns_of(segment, GIVEN, "slot", "n", "number")

@@ -172,6 +172,11 @@ def test_a_handoff_after_a_clock_step_repeats_no_live_message(net, live_trio, sk
     assert b.got == [b"*x"] and counts(net, 3) == {"overtaken": 1}
 
 
+@pytest.mark.rules("live_unheld")
+def test_a_station_holds_its_horizon_after_a_step_back(net, live_trio):
+    test_a_handoff_after_a_clock_step_repeats_no_live_message(net, live_trio, [-200 * MS])
+
+
 @pytest.mark.rules("live_wrong_clock")
 @pytest.mark.parametrize("skew", [-3_600 * SECOND, 3_600 * SECOND])
 def test_a_station_with_a_wrong_clock_passes_on_the_live_past_of_an_arriving_host(net, live_trio, skew):
