@@ -12,6 +12,9 @@ from tests.support.loopback import HOST
 from tests.support.waiting import until
 
 QUIET_S = 0.1
+OPENING_QUIET_S = 1.0
+"""The same for a connection's first flight. A Python agent closes the connection that its tunnel replaces only after it
+has imported asyncio. An answer on that connection would be counted, although nothing waits for it."""
 
 
 class FlightCounter(socketserver.ThreadingTCPServer):
@@ -37,7 +40,7 @@ class FlightCounter(socketserver.ThreadingTCPServer):
         self._open.add(client)
         with suppress(OSError):
             select.select([client], [], [])
-            up, is_open = _flight(client)
+            up, is_open = _flight(client, OPENING_QUIET_S)
             if is_open:
                 self.round_trips += 1
                 with socket.create_connection(self._target) as server:
@@ -69,10 +72,10 @@ class FlightCounter(socketserver.ThreadingTCPServer):
         self.server_close()
 
 
-def _flight(source: socket.socket) -> tuple[bytes, bool]:
+def _flight(source: socket.socket, quiet_s: float = QUIET_S) -> tuple[bytes, bool]:
     """Return what `source` sends until it is quiet, and whether it is still open."""
     data = b""
-    while select.select([source], [], [], QUIET_S)[0]:
+    while select.select([source], [], [], quiet_s)[0]:
         if not (more := source.recv(65_536)):
             return data, False
         data += more
