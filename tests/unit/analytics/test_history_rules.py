@@ -41,7 +41,7 @@ def correct(has_gap: bool = False, fault: str = "") -> Audits:
             truth.receipts.append(Receipt((host, 1), (2, n), "", (1, n), 0, is_acknowledged=True))
         truth.files.append(File({"slot": 1, "opened": wall // DAY * DAY}, [], is_missing=has_gap and n == 2))
         truth.files += [File({"slot": slot, "opened": wall}, rows) for slot, rows in logs.items()]
-        rows = [Row((host, 1), (2, n), wall, is_expired=False) for host in STATIONS]
+        rows = [Row((host, 1), (2, n), wall, is_expired=False, behind=0) for host in STATIONS]
         nights.append(Result(day, CLEAN, [], rows, Counter(), CarriedState(), has_gap=False, unchecked=0))
     truth.harm = Harm(fault, (A, 1), (2, 2), (1, 2)) if fault else None
     rows = [row for night in nights for row in night.rows]
