@@ -153,8 +153,9 @@ def test_flipped_bit_in_a_stored_message_ends_the_station(make_bench: Callable[.
     bench = make_bench(stations=1)
     bench.hosts({"a": "s1", "b": "s1"})
     bench.ask("b", "suspend")
-    bench.send("a", 5)
-    bench.wait_stored("a")
+    for _ in range(5):  # messages in quick succession would share a row
+        bench.send("a")
+        bench.wait_stored("a")
     station = bench.station("s1")
     station.stop()
     file = station.directory / "station.db"
