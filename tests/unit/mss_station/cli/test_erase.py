@@ -32,7 +32,7 @@ def test_an_erased_host_leaves_all_lists_and_a_repetition_changes_nothing(operat
     assert operator.permitted("news", "send") == (), "an emptied list allows nobody"
     assert operator.permitted("news", "receive") == ("@added",)
     assert [(host.revoked, host.erased) for host in admin.hosts.page()] == [(True, True), (False, False)]
-    assert operator.output("hosts list").split()[5::3] == ["erased", "enrolled"]
+    assert [row.split()[2] for row in operator.output("hosts list").splitlines()[1:]] == ["erased", "enrolled"]
 
     before = read_lan(operator.path)
     operator.output("hosts erase ann")
