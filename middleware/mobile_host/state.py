@@ -30,9 +30,10 @@ optional_facts.py has the facts without a tag of their own.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, fields
-from itertools import accumulate, pairwise, repeat, starmap, takewhile, zip_longest
+from itertools import accumulate, groupby, pairwise, repeat, starmap, takewhile, zip_longest
+from operator import itemgetter
 from typing import Any, Final, cast
 
 from roamcast.middleware.mobile_host import optional_facts
@@ -632,10 +633,6 @@ class AgentImage:
             lost=self.lost,
             highest_sent=self.highest_sent,
         )
-        queued = [
-            Queued(number, to, body, number <= self.highest_sent, kind)
-            for number, (to, body, kind) in self.outbox.items()
-        ]
         late = [LateAck(slot, n) for slot, n in self.late]
         known = tuple(sub for sub, topic in self.ended.items() if topic is None)
         ends = SubsEnded(tuple((*sub, topic) for sub, topic in self.ended.items() if topic is not None), known)
@@ -663,7 +660,20 @@ class AgentImage:
             used.append(self.excluded)
         used += [*starmap(Packed, self.packs.items()), *starmap(PackAcked, self.open_packs.items())]
         used += [*optional_facts.expiring(self.lifetimes), *self.dates.values()]
-        return (head, *queued, *late, *parked, acked, Stations(self.stations), *used)
+        return (head, *self._queued_facts(), *late, *parked, acked, Stations(self.stations), *used)
+
+    def _queued_facts(self) -> Iterator[Queued | QueuedMany]:
+        """Yield the outbox, with one fact for each run of messages that differ only in their payloads."""
+        rows = (
+            ((number - index, to, number <= self.highest_sent, kind), number, body)
+            for index, (number, (to, body, kind)) in enumerate(self.outbox.items())
+        )
+        for (_, to, sent, kind), run in groupby(rows, itemgetter(0)):
+            _, numbers, bodies = zip(*run, strict=True)
+            if len(bodies) == 1:
+                yield Queued(numbers[0], to, bodies[0], sent, kind)
+            else:
+                yield QueuedMany(numbers[0], to, bodies, sent, kind)
 
     def _restore(self, checkpoint: Checkpoint) -> None:
         self.incarnation = checkpoint.incarnation

@@ -168,3 +168,13 @@ def test_the_messages_of_one_call_are_stored_as_if_one_by_one(bodies, sent):
     for number, body in enumerate(bodies, 1):
         singly.apply(Queued(number, "t", body, sent, 8))
     assert together.snapshot() == singly.snapshot()
+
+
+def test_a_snapshot_joins_only_consecutive_messages_that_are_alike():
+    alike = [Queued(1, "a", b"1"), Queued(2, "a", b"2"), Queued(3, "a", b"3", False), Queued(4, "a", b"4", False)]
+    others = [Queued(5, "a", b"5", False, 8), Queued(6, "b", b"6", False, 8), Queued(8, "b", b"8", False, 8)]
+    image = image_of(START[0], *alike, *others)
+    facts = [from_plain(to_plain(fact)) for fact in image.snapshot()]
+    joined = [QueuedMany(1, "a", (b"1", b"2"), True, 0), QueuedMany(3, "a", (b"3", b"4"), False, 0)]
+    assert [fact for fact in facts if isinstance(fact, Queued | QueuedMany)] == [*joined, *others]
+    assert image_of(*facts) == image
