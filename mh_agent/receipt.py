@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
 import weakref
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from roamcast.middleware.model.rows import MessageId
 from roamcast.transport.wire.properties import MessageKey
@@ -17,6 +16,7 @@ WaitFunction = Callable[[Callable[[], bool], float | None], object]
 ReceiptCallback = Callable[["Receipt"], object]
 WatchFunction = Callable[["Receipt", ReceiptCallback], bool]
 """Registers a callback. It returns False instead if the call is due already."""
+_SWEEP_MIN: Final = 1_024
 
 
 def _no_wait(_condition: Callable[[], bool], _timeout: float | None) -> None:
@@ -129,17 +129,20 @@ class RepeatedReceipt(Receipt):
 class Receipts:
     """The receipts that the application still holds, by number.
 
-    Unlike `WeakValueDictionary`, this runs no Python code when a receipt is freed, which would cost as much as the
-    rest of its handling.
+    Unlike `WeakValueDictionary`, this has no callback for a freed receipt, which would cost as much as the rest of its
+    handling. Dead references are removed together, whenever the index has doubled.
     """
 
     def __init__(self) -> None:
         self._references: dict[int, weakref.ref[Receipt]] = {}
+        self._sweep_at = _SWEEP_MIN
 
     def add(self, receipt: Receipt) -> None:
         """Index a receipt under its current number."""
-        forget = functools.partial(self._references.pop, receipt.number)  # its argument becomes the default of `pop`
-        self._references[receipt.number] = weakref.ref(receipt, forget)
+        self._references[receipt.number] = weakref.ref(receipt)
+        if len(self._references) >= self._sweep_at:
+            self._references = {number: each for number, each in self._references.items() if each() is not None}
+            self._sweep_at = max(_SWEEP_MIN, 2 * len(self._references))
 
     def get(self, number: int) -> Receipt | None:
         """Return the receipt with this number, if it still exists."""

@@ -8,6 +8,7 @@ import json
 import pytest
 
 from roamcast.mh_agent import AsyncAgent, StateLost
+from roamcast.mh_agent.receipt import Receipt, Receipts
 from roamcast.middleware.mobile_host.state import FAILED_MAX
 from roamcast.middleware.model.host_frames import Data, Hello, Msg, Rejected, Reset, Uack
 from roamcast.middleware.model.rows import Item, Kind
@@ -123,3 +124,13 @@ def test_keys_that_this_state_never_gave(make_agent):
     for key in (None, 1, "ada", ("ada", "1", 1)):
         with pytest.raises(TypeError, match="a key is"):
             agent.receipt(key)
+
+
+def test_the_index_keeps_held_receipts_and_does_not_grow_with_freed_ones():
+    index, held = Receipts(), []
+    for number in range(1, 20_001):
+        index.add(receipt := Receipt(number=number))
+        if number % 100 == 0:
+            held.append(receipt)
+    assert all(index.get(each.number) is each for each in held) and index.get(19_999) is None
+    assert len(index._references) <= 1_024
