@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 FACTS = ("kind", "host", "incarnation", "number", "hlc", "taken_e", "taken_c", "addressee", "size", "message_count")
-"""What all stations must agree on: columns of an `order` event, and the `count` of its `packed` event or else 1."""
+"""The columns on which stations must agree: those of `order`, and the `count` of its `packed` event or else 1."""
 
 PENDING = pa.schema([(name, pa.int64()) for name in ("host", "incarnation", "id")])
 """Which host awaits which entry. Incarnations are signed, with the same bits as in the logs."""
