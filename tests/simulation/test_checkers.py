@@ -40,6 +40,8 @@ def observe(checker: DeliveryChecker, time: int, line: str) -> None:
             checker.observe((time, "receipt", host, label, what))
         case [host, "learns", label, "refused", "by", row]:
             checker.observe((time, "refused", host, label, row))
+        case [host, "withholds", label]:
+            checker.observe((time, "withheld", host, label))
         case [host, "restarts"]:
             checker.observe((time, "boot", host))
         case [host, "misses"]:
@@ -117,6 +119,21 @@ BAD: list[tuple[str, list[str], list[str]]] = [
         "refused wrongly",
         ["h1 mails m1 to h2", "h1 learns m1 refused by 1/1"],
         ["m1 of h1 to h2 was refused", "it could be delivered"],
+    ),
+    (
+        "refused wrongly",
+        ["h1 sends m1", "h2 sends m2", "h2 leaves", "h2 withholds m2", "h1 withholds m1"],
+        ["m1 of h1 was refused unsent", "h1 is still a member"],
+    ),
+    (
+        "refused wrongly",
+        ["h1 mails m1 to h2", "h1 leaves", "h1 learns m1 refused by nothing"],
+        ["m1 of h1 to h2 was refused", "it could be delivered"],
+    ),
+    (
+        "refused and delivered",
+        ["h1 mails m1 to h2", "h1 leaves", "h1 withholds m1", "h2 receives m1"],
+        ["m1 to h2 was refused, yet h2 received it"],
     ),
     (
         "refused twice",

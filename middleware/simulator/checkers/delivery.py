@@ -66,6 +66,7 @@ class DeliveryChecker:
             "not ended": self._not_ended,
             "permission": self._permission_changed,
             "refused": self._refused,
+            "withheld": self._withheld,
             "gap": self._gap,
             "acked": self._acked,
             "receipt": self._receipt,
@@ -351,6 +352,13 @@ class DeliveryChecker:
             raise Violation("refused twice", [f"{label} of {host} was refused {how}"])
         message.refused = True
         message.refused_by = reference
+
+    def _withheld(self, time: int, host: str, label: str) -> None:
+        """Check the refusal of a message that never left its agent. Only the end of the membership allows that."""
+        if host not in self.gone:
+            raise Violation("refused wrongly", [f"{label} of {host} was refused unsent", f"{host} is still a member"])
+        message = self.by_label[label]
+        message.has_refusal = message.refused = True
 
     def _gap(self, time: int, host: str) -> None:
         identity = self.current[host]

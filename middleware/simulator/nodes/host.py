@@ -443,11 +443,14 @@ class HostNode:
                     self._send(frame)
                 case Receipt(number, state, message_id):
                     if state == "refused":
-                        self._trace.report("refused", self.name, self._labels[number], message_id)
+                        self._report_refusal(self._labels[number], message_id)
                     elif state in ("stored", "lost") or (state == "unknown" and not renewed):
                         self._trace.report("receipt", self.name, self._labels[number], state)
                 case Report(event):
                     self._trace.note("report", self.name, event)
+
+    def _report_refusal(self, label: str, message_id: MessageId | None) -> None:
+        self._trace.report("refused", self.name, label, message_id)
 
     def _expired(self, effects: list[AgentEffect]) -> list[Callable[[], None]]:
         """Return callbacks that report the messages which have expired unsent. A later process learns that too."""

@@ -8,6 +8,8 @@ from random import Random
 from typing import Any
 
 from roamcast.middleware.mobile_host.effects import Connect, Disconnect
+from roamcast.middleware.model.host_frames import Data, DataRun, TopicData, TopicRun, UpFrame
+from roamcast.middleware.model.rows import MessageId, numbers_of
 from roamcast.middleware.simulator.engine.disk import Disk
 from roamcast.middleware.simulator.engine.links import Connection
 from roamcast.middleware.simulator.engine.result import Result
@@ -42,6 +44,8 @@ class PortedHost(LiveHost):
         self._port = port
         self._connections: dict[int, Connection] = {}
         """The current connection and the unused ones, by the core's numbers."""
+        self._transmitted: set[str] = set()
+        """The labels of the messages that any process of this host has put on a connection."""
 
     def _new_core(self) -> PortedCore:
         state, seed = self.disk.load(), self._rng.getrandbits(31) + 1
@@ -80,7 +84,24 @@ class PortedHost(LiveHost):
 
     def _send(self, addressed: Addressed) -> None:
         if connection := self._connections.get(addressed.connection):
+            self._transmitted.update(self._labels.get(number, "") for number in _numbers_in(addressed.frame))
             self._radio.send_up(connection, addressed.frame)
+
+    def _report_refusal(self, label: str, message_id: MessageId | None) -> None:
+        """A core that knows its key refuses its unsent messages when the membership ends. The Python host has none."""
+        if label in self._transmitted:
+            super()._report_refusal(label, message_id)
+        else:
+            self._trace.report("withheld", self.name, label)
+
+
+def _numbers_in(frame: UpFrame) -> range:
+    match frame:
+        case Data() | TopicData():
+            return numbers_of(frame.number, frame.count)
+        case DataRun() | TopicRun():
+            return range(frame.number, frame.number + len(frame.messages))
+    return range(0)
 
 
 def run(port: Port, scenario: str, seed: int, overrides: Mapping[str, Any] | None = None) -> Result:

@@ -35,8 +35,12 @@ FASTER_TIMERS = {
 """The scenarios shorten the Python core's timers about twentyfold. Those of the ported cores are constants."""
 
 FAULTS = {
-    "typescript": typescript.FAULTS,
+    "typescript": {
+        **typescript.FAULTS,
+        "refuses-sent": Edit("core/outcomes.ts", 'outbox.highestSent ? "unknown"', 'outbox.highestSent ? "refused"'),
+    },
     "kotlin": {
+        "refuses-sent": Edit("core/Outcomes.kt", "ReceiptState.UNKNOWN, exclusion", "ReceiptState.REFUSED, exclusion"),
         "undelivered-is-given": Edit("core/ResumeToken.kt", "it.entry != null && !it.entry.isPassed", "false"),
         "no-replay-check": Edit("core/Inbox.kt", "replay.recall(item.slot, item.n)", "null as Entry?"),
         "no-gap": Edit("core/Inbox.kt", "notices.add(Notice.Type.DISCONTINUITY)", ""),

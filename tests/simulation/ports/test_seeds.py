@@ -16,6 +16,7 @@ KILLS = {
     "no-prev-check": ("few", 15, "order"),
     "no-timeout": ("few", 8, "lost"),
     "no-gap": ("group", 39, "loss not reported"),
+    "refuses-sent": ("revocations", 8, "refused wrongly"),
 }
 """The scenario, the seed and the violation. To find a seed again, run this package with `--restless --fault NAME`."""
 
@@ -49,6 +50,21 @@ def test_the_ported_cores_receive_packs(port):
 
     assert_passes(run(counting, "few", 1, PACKED))
     assert behind[0] > behind[1] > 0
+
+
+@pytest.mark.parametrize("port", ["typescript", pytest.param("both", marks=pytest.mark.long)], indirect=True)
+def test_a_revoked_host_may_refuse_the_messages_that_it_has_not_sent(port):
+    reasons = []
+
+    def recording(host, calls):
+        answer = port(host, calls)
+        if calls[-1] == ("flush",):
+            outcomes = [effect["outcome"] for effect in answer["result"]["effects"] if effect["type"] == "receipt"]
+            reasons.extend(outcome["reason"] for outcome in outcomes if outcome["state"] == "refused")
+        return answer
+
+    assert_passes(run(recording, "revocations", 8, RESTLESS))
+    assert any(reason.startswith(("gone: ", "revoked: ")) for reason in reasons)
 
 
 @pytest.mark.long
