@@ -433,18 +433,19 @@ class Driver:
         self.wait_for(lambda: not self._pending.is_changing_connection)
 
     def _settle(self, effect: do.Receipt) -> None:
-        """Apply a message's new state or number to the application's `Receipt`, if that still exists."""
-        if (receipt := self.receipts.get(effect.number)) is not None:
-            if effect.state != "renumbered":
-                receipt.id = effect.id or receipt.id
+        """Apply a new state or number to those of the application's receipts that still exist."""
+        if effect.state != "renumbered":
+            for receipt in self.receipts.among(effect.numbers):
+                if receipt.number == effect.number:
+                    receipt.id = effect.id or receipt.id
                 receipt.reason = effect.reason
                 receipt.state = cast(ReceiptState, effect.state)
                 if self._receipt_callbacks is not None:
                     self._receipt_callbacks.done(receipt)
-            else:
-                self.receipts.renumber(receipt, effect.became)
-                receipt.key = self.key_of(effect.became)
-        elif effect.state == "renumbered":  # a receipt of the old incarnation must not follow this message
+        elif (moved := self.receipts.get(effect.number)) is not None:
+            self.receipts.renumber(moved, effect.became)
+            moved.key = self.key_of(effect.became)
+        else:  # a receipt of the old incarnation must not follow this message
             self.receipts.discard(effect.became)
 
     def watch(self, receipt: Receipt, callback: ReceiptCallback) -> bool:

@@ -6,17 +6,21 @@ Every field has a default, so that a test can make an event from keywords: `Mess
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
 from roamcast.middleware.mobile_host import effects
-from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice
+from roamcast.middleware.mobile_host.effects import Delivered, LiveDelivered, Notice, Run
 from roamcast.middleware.model.message_keys import key_text
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.payloads import is_bare, split
 from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind, MessageId
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.properties import MessageKey, decode_properties
+
+if TYPE_CHECKING:
+    from roamcast.mh_agent.delivery.acknowledgements import Ticket
 
 _MAIL = Kind.MAIL  # a direct message, not station mail
 SubscriptionState = Literal["subscribed", "unsubscribed", "refused", "ended"]
@@ -297,7 +301,22 @@ def event_of(
     return message if is_bare(body) else _unpacked(message)
 
 
-def _unpacked(event: Message | Live) -> Message | Live:
+def messages_of(run: Run, acknowledge: Callable[[Any], None], tickets: Sequence[Ticket]) -> list[Message]:
+    """Return what `event_of` would for each message of a run, with its ticket's flag `redelivered`."""
+    first = run.first
+    sender, incarnation32, number, own, hlc = first.sender, first.incarnation32, first.number, first.own, first.hlc
+    (slot, n), mail, topic = first.id, first.kind is _MAIL, first.topic or None
+    time, expires_at = first.time / SECOND or None, first.expires / SECOND or None
+    messages = []
+    for step, ticket in enumerate(tickets):
+        id, stamp, key = (slot, n - step * ID_STEP), (hlc and hlc + step, slot), (sender, incarnation32, number + step)
+        message = Message(acknowledge, ticket, sender, ticket.body, own, mail, id, topic, False, stamp, key)
+        message.time, message.expires_at, message.redelivered = time, expires_at, ticket.redelivered
+        messages.append(message if is_bare(ticket.body) else _unpacked(message))
+    return messages
+
+
+def _unpacked[T: (Message, Live)](event: T) -> T:
     """Split the payload in the event's `body`."""
     properties, event.body = split(event.body)
     event.headers, event.in_reply_to = decode_properties(properties)

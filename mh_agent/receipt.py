@@ -137,9 +137,10 @@ class Receipts:
         self._references: dict[int, weakref.ref[Receipt]] = {}
         self._sweep_at = _SWEEP_MIN
 
-    def add(self, receipt: Receipt) -> None:
-        """Index a receipt under its current number."""
-        self._references[receipt.number] = weakref.ref(receipt)
+    def add(self, *receipts: Receipt) -> None:
+        """Index receipts under their current numbers."""
+        for receipt in receipts:
+            self._references[receipt.number] = weakref.ref(receipt)
         if len(self._references) >= self._sweep_at:
             self._references = {number: each for number, each in self._references.items() if each() is not None}
             self._sweep_at = max(_SWEEP_MIN, 2 * len(self._references))
@@ -148,6 +149,11 @@ class Receipts:
         """Return the receipt with this number, if it still exists."""
         reference = self._references.get(number)
         return None if reference is None else reference()
+
+    def among(self, numbers: range) -> list[Receipt]:
+        """Return the receipts with these numbers that still exist."""
+        references = map(self._references.get, numbers)
+        return [receipt for each in references if each is not None and (receipt := each()) is not None]
 
     def discard(self, number: int) -> None:
         """Stop updating the receipt with this number, if there is one."""

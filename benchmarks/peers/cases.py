@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from benchmarks.peers.bodies import BODY_BYTES
@@ -88,16 +88,21 @@ def _fleet(hosts: int, rate: int, *peers: str) -> Case:
     )
 
 
-def _replicated(title: str, messages: int, batch: int = 100, body_bytes: int = BODY_BYTES) -> Case:
-    entrants = _entrants("batched", "jetstream", servers=3)
-    return Case(title, "stream", entrants, messages, rounds=3, replicated=True, batch=batch, body_bytes=body_bytes)
-
-
 STORED_AFTER_S = (Settings().spool_grace + 2 * Settings().collect_interval) / SECOND + 1
 """The time after which a waiting message has left a station's memory. Its age is known to one collection."""
 
 _PEERS = ("jetstream", "unsynced", "mosquitto")
 _LIVE = _entrants("plain", "nats", "mosquitto")
+_REPLICATED = Case(
+    "Three servers, pipelined",
+    "stream",
+    _entrants("batched", "jetstream", servers=3),
+    40_000,
+    rounds=3,
+    replicated=True,
+    batch=250,
+    window=1_000,
+)
 
 CASES = {
     "pipelined": Case("One to one, pipelined", "stream", _entrants(*ROAMCAST, *_PEERS), 10_000),
@@ -139,17 +144,17 @@ CASES = {
     "live-5000": Case("Live messages at 5,000/s", "live", _LIVE, 10_000, rounds=3, rate=5_000),
     "burst-60": Case("A burst of 60 live messages", "live", _LIVE, 60),
     "burst-500": Case("A burst of 500 live messages", "live", _LIVE, 500),
-    "replicated": Case(
-        "Three servers, pipelined",
-        "stream",
-        _entrants(*ROAMCAST, "jetstream", "unsynced", servers=3),
-        40_000,
-        replicated=True,
-        batch=250,
-        window=1_000,
+    "replicated": replace(_REPLICATED, entrants=_entrants(*ROAMCAST, "jetstream", "unsynced", servers=3), rounds=5),
+    "replicated-short": replace(_REPLICATED, title="Three servers, calls of 20", messages=20_000, batch=20),
+    "replicated-large": replace(
+        _REPLICATED, title="Three servers, bodies of 3,000 bytes", messages=10_000, body_bytes=3_000
     ),
-    "replicated-short": _replicated("Three servers, calls of 20", 20_000, batch=20),
-    "replicated-large": _replicated("Three servers, bodies of 3,000 bytes", 10_000, body_bytes=3_000),
+    "replicated-topic": replace(
+        _REPLICATED, title="Three servers, topic to 12 subscribers", messages=10_000, subscribers=12
+    ),
+    "replicated-drain": replace(
+        _REPLICATED, title="Three servers, draining a stored backlog", kind="drain", messages=20_000, away_s=STORED_AFTER_S
+    ),
     "replicated-round-trip": Case(
         "Three servers, round trip",
         "round trip",

@@ -7,6 +7,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import asdict, dataclass
+from itertools import cycle
 from pathlib import Path
 
 from benchmarks.peers import streams
@@ -129,7 +130,8 @@ def roles_of(case: Case) -> tuple[list[Role], list[Role]]:
     """Return the senders and the receivers."""
     senders = [Role(f"sender{pair}") for pair in range(0 if case.hosts else case.pairs)]
     names = [f"receiver{index}" for index in range(case.subscribers or case.pairs)]
-    return senders, [Role(name, 1 if case.replicated else 0, case.subscribers > 0) for name in names]
+    servers = cycle((1, 2, 0) if case.replicated else (0,))
+    return senders, [Role(name, next(servers), case.subscribers > 0) for name in names]
 
 
 def _start_stations(stack: ExitStack, workdir: Path, case: Case, entrant: Entrant, roles: list[Role]) -> Servers:

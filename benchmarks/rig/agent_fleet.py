@@ -144,7 +144,8 @@ class Host:
             if isinstance(effect, SendUp):
                 frames.append(effect.frame)
             elif isinstance(effect, Receipt) and effect.state == "stored":
-                self._fleet.confirmation_s.append((now() - self._sent_at.popleft()) / SECOND)
+                for _ in effect.numbers:
+                    self._fleet.confirmation_s.append((now() - self._sent_at.popleft()) / SECOND)
             elif isinstance(effect, Connect):
                 if effect.connection != self._current:
                     frames.clear()

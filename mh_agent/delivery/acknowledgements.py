@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from roamcast.mh_agent.delivery.readers import Block, has_ended
 from roamcast.middleware.mobile_host.core import AgentCore
-from roamcast.middleware.mobile_host.effects import Delivered, Notice
+from roamcast.middleware.mobile_host.effects import Delivered, Notice, Run
 from roamcast.middleware.mobile_host.parking import EVENTS_MAX, Parking
 
 if TYPE_CHECKING:
@@ -42,7 +42,10 @@ class Ticket:
     """One delivery of an event to the application. The event refers to it, so it outlives the acknowledgement."""
 
     token: int
-    content: Delivered | Notice
+    first: Delivered | Notice
+    """The event itself, or the first message of its `Run`."""
+    body: bytes
+    """Its own payload, if it is in a `Run`."""
     request: Request
     delivery: int
     """The value of `Acknowledgements.deliveries` after it."""
@@ -50,6 +53,16 @@ class Ticket:
     is_abandoned: bool = False
     passed_by: Caller | None = None
     """The thread or task whose call has made the block pass it."""
+
+    @property
+    def content(self) -> Delivered | Notice:
+        """The core's delivery."""
+        first = self.first
+        return (
+            first.later(self.token - first.token, self.body)
+            if first.token != self.token and isinstance(first, Delivered)
+            else first
+        )
 
     def __lt__(self, other: Ticket) -> bool:
         return self.token < other.token
@@ -80,12 +93,24 @@ class Acknowledgements:
         if token > 0 and token not in self.unfinished:
             self._tokens.append(token)
         self.deliveries += 1
-        ticket = self.unfinished[token] = Ticket(token, content, request, self.deliveries, redelivered)
+        ticket = self.unfinished[token] = Ticket(token, content, b"", request, self.deliveries, redelivered)
         if (block := request.block) is not None and block.is_running:
-            if (held := self._held.get(block)) is None:
-                held = self._held[block] = {}
-            held[token] = ticket
+            self._held.setdefault(block, {})[token] = ticket
         return ticket
+
+    def deliver_run(self, run: Run, request: Request, redelivered: int) -> list[Ticket]:
+        """Record that `request` returns these messages, of which the first `redelivered` may have been given before."""
+        first, start, deliveries = run.first, run.first.token, self.deliveries + 1
+        tickets = {
+            (token := start + step): Ticket(token, first, body, request, deliveries + step, step < redelivered)
+            for step, body in enumerate(run.bodies)
+        }
+        self.deliveries += len(tickets)
+        self._tokens += tickets
+        self.unfinished |= tickets
+        if (block := request.block) is not None and block.is_running:
+            self._held.setdefault(block, {}).update(tickets)
+        return list(tickets.values())
 
     def finish(self, tickets: Iterable[Ticket]) -> None:
         """Finish these events, also if they have been delivered again meanwhile."""
@@ -172,7 +197,7 @@ class Acknowledgements:
         """Return a test for whether the events delivered so far, except notices, are acknowledged or parked."""
         # With a resume token, a new session does not repeat the events that the application still holds. A drain that
         # looked only at that session would complete while another thread was still handling one of them.
-        tokens = [token for token, ticket in self.unfinished.items() if isinstance(ticket.content, Delivered)]
+        tokens = [token for token, ticket in self.unfinished.items() if isinstance(ticket.first, Delivered)]
         last = max(tokens, default=0)
         return lambda: not self._tokens or self._tokens[0] > last
 

@@ -42,7 +42,7 @@ def payloads_of(bodies: Iterable[Body], headers: Headers | None) -> list[bytes]:
     batch: list[bytes] = []
     for body in bodies:
         try:
-            batch.append(join(properties, _body_bytes(body)))
+            batch.append(join(properties, body if type(body) is bytes else _body_bytes(body)))
         except TypeError as error:
             raise TypeError(f"bodies[{len(batch)}]: {error}") from None
     return batch

@@ -12,7 +12,7 @@ from roamcast.mh_agent.delivery.missing_acks import MissingAcks, name_of
 from roamcast.mh_agent.delivery.readers import Block, Blocks, current_caller
 from roamcast.mh_agent.driver import Driver
 from roamcast.mh_agent.errors import AgentClosed
-from roamcast.mh_agent.events import Event, Live, Message, event_of
+from roamcast.mh_agent.events import Event, Live, Message, event_of, messages_of
 from roamcast.middleware.errors import LocalProtocolError
 from roamcast.middleware.mobile_host import effects as do
 from roamcast.middleware.mobile_host.core import AgentCore
@@ -88,8 +88,10 @@ class Receiver:
         end = None
         # Without buffered entries, only live messages, notices and the end of the stream can follow.
         self._is_paused = acks.is_saturated(core)
-        for _ in range(0 if self._is_paused and core.session.inbox.buffered else limit - len(events)):
-            delivery = core.take()
+        if self._is_paused and core.session.inbox.buffered:
+            limit = 0
+        while (room := limit - len(events)) > 0:
+            delivery = core.take(room)
             if delivery is None or type(delivery) is do.Ended:
                 if not events and core.session.inbox.holds_skipped:  # they could fill the window
                     acks.overtake_all()
@@ -98,8 +100,13 @@ class Receiver:
                 break
             if type(delivery) is do.LiveDelivered:
                 events.append(event_of(delivery))
+            elif type(delivery) is do.Run:
+                tickets = acks.deliver_run(
+                    delivery, request, core.redelivery.check(delivery.first, len(delivery.bodies))
+                )
+                events += messages_of(delivery, on_ack, tickets)
             else:
-                redelivered = core.redelivery.check(delivery)
+                redelivered = bool(core.redelivery.check(delivery))
                 events.append(event := event_of(delivery, on_ack, acks.deliver(delivery, request, redelivered)))
                 event.redelivered = redelivered
         self._missing.note_progress(core.session.now)
@@ -107,7 +114,7 @@ class Receiver:
 
     def _without_expired(self, events: list[Event]) -> list[Event]:
         """Skip the messages that have expired since the core checked them, which was before the tick's write."""
-        if not any(isinstance(event, Message) and event.expires_at for event in events):
+        if not [event for event in events if type(event) is Message and event.expires_at]:
             return events
         current: list[Event] = []
         for event in events:

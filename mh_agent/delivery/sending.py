@@ -154,8 +154,7 @@ class Sender:
         self._submitted += len(numbers)
         wait, watch, (name, incarnation32, _) = self.wait_for_station, self._driver.watch, self._driver.key_of(0)
         receipts = [Receipt(wait, number, "pending", "", (name, incarnation32, number), watch) for number in numbers]
-        for receipt in receipts:
-            self._driver.receipts.add(receipt)
+        self._driver.receipts.add(*receipts)
         return receipts
 
     def flush_condition(self) -> Callable[[], bool]:

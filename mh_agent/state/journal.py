@@ -134,15 +134,15 @@ class JournalingCore(AgentCore):
         del self._tick_events[first - self.session.outbox.highest - 1 :]
         super().withdraw(first)
 
-    def take(self) -> do.Delivery | None:
+    def take(self, limit: int = 1) -> do.Delivery | None:
         """Return the next delivery, and remember it until it is acknowledged."""
         inbox = self.session.inbox
         place = (inbox.last_epoch, inbox.delivered_position)
-        delivery = super().take()
-        if isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
-            slot, n = delivery.id
-            values = (*delivery.place, slot, n % ID_STEP, delivery.incarnation32, delivery.number)
-            self._unacknowledged.append((delivery.token, GIVEN, values))
+        delivery = super().take(limit)
+        if isinstance(delivery, do.Run):
+            self._record_given(delivery.first, len(delivery.bodies))
+        elif isinstance(delivery, do.Delivered) and not delivery.retained:  # a retained message is outside the order
+            self._record_given(delivery, 1)
         elif isinstance(delivery, do.LiveDelivered):
             self._record_live(delivery)
         elif isinstance(delivery, do.Discontinuity):
@@ -171,6 +171,13 @@ class JournalingCore(AgentCore):
 
     def _record(self, event: str, *values: Any) -> None:
         self._tick_events.append((event, _wall(), values))
+
+    def _record_given(self, first: do.Delivered, count: int) -> None:
+        """Record `count` consecutive messages of one entry, once they are acknowledged."""
+        slot, n = first.id
+        for step in range(count):
+            values = (*first.place, slot, n % ID_STEP, first.incarnation32, first.number + step)
+            self._unacknowledged.append((first.token + step, GIVEN, values))
 
     def _record_skipped(self, entry: Entry, item: Item, numbers: range) -> None:
         """Record expired messages at their place in the stream, once they are acknowledged."""

@@ -371,14 +371,14 @@ class AgentCore:
         if self._leaving:
             raise AgentEnded("the host is leaving")
 
-    def take(self) -> Delivery | None:
-        """Deliver the next event, or return None if there is none. After the end, every call returns Ended."""
+    def take(self, limit: int = 1) -> Delivery | None:
+        """Deliver the next event, or a `Run` of up to `limit`. Return None if there is none, and Ended after the end."""
         # Suppose that UNSUBSCRIBED raises the token's `past`, and that Save fails. The notice stays queued when the
         # session ends. If the application got it now and then crashed, the next run could resume at a station that has
         # not yet delivered what preceded the notice.
         if self.unsaved and self._session.inbox.resume.is_valid:
             return self._end
-        return self._session.inbox.take(self._now) or self._end
+        return self._session.inbox.take(self._now, limit) or self._end
 
     def ack(self, token: int) -> None:
         """Acknowledge all deliveries up to `token`; the next `flush` saves that. Raises LocalProtocolError."""

@@ -6,13 +6,16 @@ application. `AgentCore.flush` returns at most one `Save`, and it comes first.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from itertools import starmap
 from typing import Any, Literal, final
 
 from roamcast.middleware.mobile_host.handshakes import ROUND_TRIPS
 from roamcast.middleware.mobile_host.state import Fact
 from roamcast.middleware.model.host_frames import LiveData, UpFrame
-from roamcast.middleware.model.rows import Kind, MessageId
+from roamcast.middleware.model.packs import ID_STEP
+from roamcast.middleware.model.rows import Kind, MessageId, numbers_of
 
 # ---- effects ----
 
@@ -95,6 +98,13 @@ class Receipt:
     became: int = 0
     reason: str = ""
     """The text of a refusal, or the code of a drop."""
+    count: int = 1
+    """A `stored` receipt can stand for this many consecutive messages. `number` and `id` are those of the last."""
+
+    @property
+    def numbers(self) -> range:
+        """The numbers of its messages."""
+        return numbers_of(self.number, self.count)
 
 
 @final
@@ -160,6 +170,31 @@ class Delivered:
     expires: int = 0
     """As in `Item`."""
 
+    def later(self, step: int, body: bytes) -> Delivered:
+        """Return the delivery of the message with this `body`, which comes `step` messages later in the same pack."""
+        slot, n = self.id
+        return replace(
+            self,
+            token=self.token + step,
+            id=(slot, n - step * ID_STEP),
+            number=self.number + step,
+            body=body,
+            hlc=self.hlc and self.hlc + step,
+        )
+
+
+@final
+@dataclass(slots=True)
+class Run:
+    """Two or more consecutive messages of one pack, which spares a reader of batches a `Delivered` for each."""
+
+    first: Delivered
+    bodies: list[bytes]
+    """The payloads of all its messages."""
+
+    def __iter__(self) -> Iterator[Delivered]:
+        return starmap(self.first.later, enumerate(self.bodies))
+
 
 @dataclass(slots=True)
 class Discontinuity:
@@ -218,4 +253,4 @@ class Ended:
 
 
 Notice = Discontinuity | StateLost | SubscriptionEnded
-Delivery = Delivered | LiveDelivered | Notice | Ended
+Delivery = Delivered | Run | LiveDelivered | Notice | Ended

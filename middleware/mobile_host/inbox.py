@@ -52,6 +52,7 @@ from roamcast.middleware.mobile_host.effects import (
     Discontinuity,
     LiveDelivered,
     Notice,
+    Run,
     StateLost,
     SubscriptionEnded,
 )
@@ -520,8 +521,8 @@ class Inbox:
             self.live_expired += 1
         return None
 
-    def take(self, now: int) -> Delivered | LiveDelivered | Notice | None:
-        """Deliver the next event, or return None. `now` is in monotonic microseconds."""
+    def take(self, now: int, limit: int) -> Delivered | Run | LiveDelivered | Notice | None:
+        """Deliver the next event, or up to `limit` messages of one pack. `now` is in monotonic microseconds."""
         while True:
             if self._live and (live := self._take_live(now)) is not None:
                 return live
@@ -536,8 +537,9 @@ class Inbox:
             if is_over and self.clock.is_in_doubt and not item.is_placeholder:
                 return None
             if item.count > 1:
-                if (part := self._take_from_pack(entry, item, own, bool(is_over))) is not None:
-                    return part
+                if not is_over:
+                    return self._take_from_pack(entry, item, own, limit)
+                self._skip_pack(entry, item)
                 continue
             self._buffer.popleft()
             self._dequeued += 1
@@ -576,41 +578,27 @@ class Inbox:
                 item.expires,
             )
 
-    def _take_from_pack(self, entry: Entry, item: Item, own: bool, is_over: bool) -> Delivered | None:
-        """Deliver the next message of the pack at the head of the buffer, or skip its rest if it has expired."""
-        if (pack := entry.pack) is None:
-            pack = entry.pack = self.open_packs.open(item)
-            self._buffered_packed -= pack.given
-        behind = item.count - pack.given - 1
-        if is_over or not behind:
-            self._buffer.popleft()
-            self._dequeued += 1
-        if is_over:
-            self._buffered_packed -= behind
-            self._bodies = []
-            self._skip(entry, item, behind + 1)
-            return None
-        bodies = self._bodies or packs.unpack(item.body, item.count)
-        token = self._token = self._token + 1
-        message_id = (entry.slot, entry.n + behind * packs.ID_STEP)
-        if behind:
-            pack.given += 1
-            self._buffered_packed -= 1
-            self._bodies = bodies
-            self._delivered.append(Part(token, pack, pack.given, message_id))
-        else:
-            entry.token = token
-            self._bodies = []
-            self._delivered.append(entry)
-        return Delivered(
-            token,
-            message_id,
+    def _open_pack(self, entry: Entry, item: Item) -> OpenPack:
+        """Return the progress in the pack at the head of the buffer."""
+        if entry.pack is None:
+            entry.pack = self.open_packs.open(item)
+            self._buffered_packed -= entry.pack.given
+        return entry.pack
+
+    def _take_from_pack(self, entry: Entry, item: Item, own: bool, limit: int) -> Delivered | Run:
+        """Deliver up to `limit` messages of the pack at the head of the buffer."""
+        pack = self._open_pack(entry, item)
+        self._bodies = self._bodies or packs.unpack(item.body, item.count)
+        bodies, behind = self._bodies[pack.given : pack.given + limit], item.count - pack.given - 1
+        first = Delivered(
+            self._token + 1,
+            (entry.slot, entry.n + behind * packs.ID_STEP),
             item.sender,
             item.incarnation32,
             item.number - behind,
             item.kind,
             own,
-            bodies[-1 - behind],
+            bodies[0],
             item.topic,
             item.hlc and item.hlc - behind,
             False,
@@ -618,6 +606,29 @@ class Inbox:
             item.time,
             item.expires,
         )
+        if before_last := min(limit, behind):
+            pack.given += before_last
+            self._buffered_packed -= before_last
+            part_id = (entry.slot, entry.n + (item.count - pack.given) * packs.ID_STEP)
+            self._delivered.append(Part(first.token, self._token + before_last, pack, pack.given, part_id))
+        self._token += len(bodies)
+        if limit > behind:
+            self._dequeue_pack()
+            entry.token = self._token
+            self._delivered.append(entry)
+        return Run(first, bodies) if len(bodies) > 1 else first
+
+    def _skip_pack(self, entry: Entry, item: Item) -> None:
+        """Skip the rest of the expired pack at the head of the buffer."""
+        rest = item.count - self._open_pack(entry, item).given
+        self._buffered_packed -= rest - 1
+        self._dequeue_pack()
+        self._skip(entry, item, rest)
+
+    def _dequeue_pack(self) -> None:
+        self._buffer.popleft()
+        self._dequeued += 1
+        self._bodies = []
 
     def _skip(self, entry: Entry, item: Item, count: int) -> None:
         # The entry counts as delivered. Suppose that the host skips message 2, delivers 3, and moves to a station whose
@@ -691,6 +702,8 @@ class Inbox:
                 self._ack_late(entry)
             else:
                 in_session.append(entry)
+        if delivered and type(first := delivered[0]) is Part and first.first_token <= token:
+            parts[first.pack] = first.split(token)
         for part in parts.values():
             self.facts.append(self.open_packs.acknowledge(part))
         if has_transfer:

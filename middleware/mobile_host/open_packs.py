@@ -12,6 +12,7 @@ from typing import final
 
 from roamcast.middleware.mobile_host.fingerprints import fingerprint_of, key_of, row_of
 from roamcast.middleware.mobile_host.optional_facts import PackAcked, update_open_packs
+from roamcast.middleware.model.packs import ID_STEP
 from roamcast.middleware.model.rows import Item, MessageId
 
 
@@ -33,13 +34,21 @@ class OpenPack:
 @final
 @dataclass(slots=True)
 class Part:
-    """The delivery of a message that is not the last of its pack."""
+    """The delivery of consecutive messages that do not include the last of their pack. It is named by its last one."""
 
+    first_token: int
     token: int
     pack: OpenPack
     count: int
     """The number of the pack's messages up to this one."""
     id: MessageId
+
+    def split(self, token: int) -> Part:
+        """Remove and return its messages up to `token`, which is that of one before its last."""
+        rest, (slot, n) = self.token - token, self.id
+        start = Part(self.first_token, token, self.pack, self.count - rest, (slot, n + rest * ID_STEP))
+        self.first_token = token + 1
+        return start
 
 
 class OpenPacks:

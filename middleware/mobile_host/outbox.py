@@ -270,17 +270,17 @@ class Outbox:
         Returns:
             Their numbers, except those of placeholders.
         """
-        removed = []
-        for number in leading(self.entries, upto):
-            entry = self.entries.pop(number)
-            if not entry.body and entry.is_placeholder:
-                continue
-            removed.append(number)
-            self._size -= len(entry.body)
-            if self.lifetimes:
-                self.lifetimes.pop(number, None)
-            if number not in absent:
-                self.unreplicated[number] = None
+        removed = leading(self.entries, upto)
+        entries = list(map(self.entries.pop, removed))
+        sizes = [len(entry.body) for entry in entries]
+        self._size -= sum(sizes)
+        if not all(sizes):
+            removed = [number for number, entry in zip(removed, entries, strict=True) if not entry.is_placeholder]
+        for number in removed if self.lifetimes else ():
+            self.lifetimes.pop(number, None)
+        self.unreplicated |= dict.fromkeys(
+            [number for number in removed if number not in absent] if absent else removed
+        )
         for first in leading(self.packs, upto) if self.packs else ():
             del self.packs[first]
         if (excess := len(self.unreplicated) - STORED_MAX) > 0:

@@ -83,8 +83,12 @@ class Redelivery:
         self._idle_pongs = 0
         self._backlog = BacklogMark(session)
 
-    def check(self, delivery: Delivered | Notice) -> bool:
-        """Record that `delivery` is being given. Return whether it may have been given before."""
+    def check(self, delivery: Delivered | Notice, count: int = 1) -> int:
+        """Record that `count` events are being given: `delivery` and those behind it in its pack.
+
+        Returns:
+            The number of those that may have been given before. They are the first ones.
+        """
         if type(delivery) is not Delivered:
             # A later session can repeat the end of all subscriptions, which has no id to tell it from a new end.
             ends_all = type(delivery) is SubscriptionEnded and not delivery.topic
@@ -92,17 +96,17 @@ class Redelivery:
         if delivery.retained:  # outside the order of its origin; it is new if its SUB is
             return delivery.place != self._fresh_sub
         slot, n = delivery.id
-        rank = _rank(n)
-        is_repeated = rank <= self._given.get(slot, 0)
-        if not is_repeated:
+        rank = _rank(n) + count - 1
+        fresh = rank - self._given.get(slot, 0)
+        if fresh > 0:
             self._given[slot] = rank
             if rank > self._saved.get(slot, 0):
                 ahead = self._inbox.buffered
                 self._saved = _merged(self._given, self._buffered()) if ahead else self._given.copy()
                 self._save()
         if delivery.kind is _SUB:
-            self._fresh_sub = None if is_repeated or self.doubt else delivery.place
-        return is_repeated or self.doubt or self._has_orphans
+            self._fresh_sub = None if fresh <= 0 or self.doubt else delivery.place
+        return count if fresh <= 0 or self.doubt or self._has_orphans else max(0, count - fresh)
 
     def session_opened(self, frame: Welcome, station: int, joined: bool) -> None:
         """Start a session. `joined` means that the stations know an older incarnation of this host."""

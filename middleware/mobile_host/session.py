@@ -501,6 +501,10 @@ class Session:
         """Remove the messages up to `last_number` and emit their receipts. Return whether there were any."""
         before = len(self.outbox.entries)
         removed = self.outbox.stored(last_number, absent)
+        if removed and not (self._refusals or absent) and removed[-1] - removed[0] < len(removed):
+            last = removed[-1]
+            self._effects.emit(Receipt(last, "stored", last_id if last == last_number else None, count=len(removed)))
+            return True
         for number in removed:
             if (refusal := self._refusals.pop(number, None)) is not None:
                 self.outcomes.fail(refusal)

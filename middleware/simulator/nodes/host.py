@@ -20,6 +20,7 @@ from roamcast.middleware.mobile_host.effects import (
     Notice,
     Receipt,
     Report,
+    Run,
     Save,
     SendUp,
     StateLost,
@@ -338,11 +339,14 @@ class HostNode:
         if self._take_at > self._world.now:
             return
         behaviour = self.behaviour
-        for _ in range(behaviour.take_max):
-            event = core.take()
-            if event is None or isinstance(event, Ended):
+        room = behaviour.take_max
+        while room:
+            taken = core.take(room)
+            if taken is None or isinstance(taken, Ended):
                 break
-            self._held.append((event.token, self._consume(event)))
+            for event in taken if isinstance(taken, Run) else (taken,):
+                self._held.append((event.token, self._consume(event)))
+                room -= 1
         else:
             if behaviour.take_gap:
                 self._take_at = self._world.now + behaviour.take_gap
@@ -445,7 +449,8 @@ class HostNode:
                     if state == "refused":
                         self._report_refusal(self._labels[number], message_id)
                     elif state in ("stored", "lost") or (state == "unknown" and not renewed):
-                        self._trace.report("receipt", self.name, self._labels[number], state)
+                        for each in effect.numbers:
+                            self._trace.report("receipt", self.name, self._labels[each], state)
                 case Report(event):
                     self._trace.note("report", self.name, event)
 

@@ -98,7 +98,7 @@ class PortedCore:
     def send_live(self, body: bytes, deadline: int, to: str | None, kind: Kind) -> effects.Receipt:
         return _receipt(self._ask("sendLive", _message(body, to, kind), deadline))
 
-    def take(self) -> effects.Delivery | None:
+    def take(self, limit: int = 1) -> effects.Delivery | None:
         delivery = self._ask("take")
         return delivery and _delivery(delivery)
 

@@ -165,8 +165,8 @@ class Device:
                     self._disconnect()
                 case fx.SendUp(frame):
                     self._transmit(frame)
-                case fx.Receipt(number, state):
-                    self.receipts[number] = state
+                case fx.Receipt(numbers=numbers, state=state):
+                    self.receipts |= dict.fromkeys(numbers, state)
 
     def _connect(self, effect: fx.Connect) -> None:
         net = self.net

@@ -122,7 +122,7 @@ class Rig:
 
     @property
     def receipts(self) -> list[tuple[int, str]]:
-        return [(effect.number, effect.state) for effect in self.of(Receipt)]
+        return [(number, effect.state) for effect in self.of(Receipt) for number in effect.numbers]
 
     # ---- shortcuts ----
 

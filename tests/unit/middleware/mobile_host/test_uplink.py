@@ -48,7 +48,7 @@ def test_uack_removes_the_message_and_emits_its_receipt(rig):
     rig.submit()
     rig.submit()
     rig.receive(Uack(1, 2, 3, 44))
-    assert rig.of(Receipt) == [Receipt(1, "stored"), Receipt(2, "stored", (3, 44))]
+    assert rig.of(Receipt) == [Receipt(2, "stored", (3, 44), count=2)]
     assert rig.core.status()["outbox"] == 0
     assert list(rig.disk.outbox) == [1, 2]
     rig.submit()
@@ -89,7 +89,7 @@ def test_what_was_sent_before_a_message_that_came_back_is_stored_too(rig, make_i
     rig.submit(b"x", "bob")
     rig.submit()
     rig.msg(0, 1, (1, own_item(rig, make_item, 1, 6, 2)))
-    assert rig.of(Receipt) == [Receipt(1, "stored"), Receipt(2, "stored", (1, 6))]
+    assert rig.of(Receipt) == [Receipt(2, "stored", (1, 6), count=2)]
     assert rig.core.status()["outbox"] == 0
 
 
