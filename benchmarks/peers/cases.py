@@ -153,7 +153,11 @@ CASES = {
         _REPLICATED, title="Three servers, topic to 12 subscribers", messages=10_000, subscribers=12
     ),
     "replicated-drain": replace(
-        _REPLICATED, title="Three servers, draining a stored backlog", kind="drain", messages=20_000, away_s=STORED_AFTER_S
+        _REPLICATED,
+        title="Three servers, draining a stored backlog",
+        kind="drain",
+        messages=20_000,
+        away_s=STORED_AFTER_S,
     ),
     "replicated-round-trip": Case(
         "Three servers, round trip",

@@ -372,7 +372,7 @@ class AgentCore:
             raise AgentEnded("the host is leaving")
 
     def take(self, limit: int = 1) -> Delivery | None:
-        """Deliver the next event, or a `Run` of up to `limit`. Return None if there is none, and Ended after the end."""
+        """Deliver the next event, a `Run` of up to `limit` events, or None. After the end, every call returns Ended."""
         # Suppose that UNSUBSCRIBED raises the token's `past`, and that Save fails. The notice stays queued when the
         # session ends. If the application got it now and then crashed, the next run could resume at a station that has
         # not yet delivered what preceded the notice.

@@ -29,9 +29,12 @@ def test_a_pack_that_two_processes_read_is_clean_and_each_message_counts(
             stored(*ann.send_many("bob", [str(number) for number in range(COUNT - 1)]))
         for station, count in (("s2", BEFORE_RESTART), ("s1", COUNT - BEFORE_RESTART)):
             with group.agent("bob", station, journal=journals / "bob") as bob:
-                for _ in range(count):
-                    received.append(bob.receive(timeout=30))
-                    received[-1].ack()
+                wanted = len(received) + count
+                while len(received) < wanted:
+                    events = bob.receive_many(min(3, wanted - len(received)), timeout=30)
+                    assert events
+                    received += events
+                    bob.ack(events)
         group.agent("bob", "s1", journal=journals / "bob").close()  # its HELLO repeats the last acknowledgement
         for name in ("s1", "s2"):
             group.station(name).stop()

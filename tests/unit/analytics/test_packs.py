@@ -70,9 +70,8 @@ def test_packs_of_every_kind_are_clean_and_each_message_counts() -> None:
     counts, given = summary["counts"], sum(row[1] == GIVEN for journal in world.journal.values() for row in journal)
     assert Counter(counts["messages"]) == Counter(broadcast=6, mail=135, refused=3, topic=2, subscription=1)
     assert counts["deliveries"] == summary["coverage"]["counted"] == given == 152
-    assert {row["host"]: (row["deliveries"], row["pending"]) for row in summary["hosts"]["worst"]} == {
-        "ann": (9, 7), "bob": (134, 0), "cid": (9, 0),
-    }  # fmt: skip
+    hosts = {row["host"]: (row["deliveries"], row["pending"]) for row in summary["hosts"]["worst"]}
+    assert hosts == {"ann": (9, 7), "bob": (134, 0), "cid": (9, 0)}
     assert summary["stations"][1]["relayed"] >= 147
 
 
@@ -192,9 +191,8 @@ def test_a_backlog_keeps_its_counts_over_nights() -> None:
     world.attach(B, 2, gap=True)
     made = nights(world.days(4), range(4))
     counts = [summary_of(night)["counts"] for night in made]
-    assert [(each["deliveries"], each["pending"], each["discarded"]) for each in counts] == [
-        (6, 10, 0), (0, 10, 0), (5, 0, 5), (0, 0, 0),
-    ]  # fmt: skip
+    by_night = [(each["deliveries"], each["pending"], each["discarded"]) for each in counts]
+    assert by_night == [(6, 10, 0), (0, 10, 0), (5, 0, 5), (0, 0, 0)]
     assert [faults(night.report) for night in made] == [[]] * 4
     assert "5 messages discarded" in made[3].report.findings.to_pylist()[0]["witness"]
 

@@ -50,8 +50,11 @@ class Rig:
     an inherited spool.
     """
 
-    def __init__(self, mutants: frozenset[str] = frozenset(), grants: bool = True, **settings: int) -> None:
+    def __init__(
+        self, mutants: frozenset[str] = frozenset(), grants: bool = True, boot: str = "", **settings: int
+    ) -> None:
         self.grants = grants
+        self.boot = boot
         self.settings = AgentSettings(**settings)
         use_mutants(mutants)
         self.disk = AgentImage()
@@ -71,6 +74,7 @@ class Rig:
             image=self.disk,
             settings=self.settings,
             rng=random.Random(self.seed),
+            boot=self.boot,
         )
 
     def tick(self, *calls: Callable[[AgentCore], Any], after: int = 0, crash_at: int | None = None) -> list[Any]:
