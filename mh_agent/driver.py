@@ -52,7 +52,6 @@ from roamcast.transport.condition import InterruptibleCondition
 from roamcast.transport.free_descriptors import OUT_OF_FILES, SHORTAGE
 from roamcast.transport.identity.credential import Credential
 from roamcast.transport.plain_text import printable
-from roamcast.transport.wire.cbor import encode
 from roamcast.transport.wire.properties import MessageKey
 
 SLEEP_MS_MAX: Final = 10_000  # poll timeouts do not count system sleep, so a timer's clock is read at least this often
@@ -192,13 +191,13 @@ class Driver:
         if isinstance(state, Path):
             try:
                 file = StateFile(state, self._deferred)
-                log = StateLog(file, encode, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
+                log = StateLog(file, cbor2.dumps, cbor2.loads, zlib.crc32, f"the agent's state in {state}")
             except OSError as error:
                 if type(error) not in (OSError, NoRoom):  # such as a missing folder
                     raise
                 raise StateOpenError(error.errno, _write_problem(error)) from error
         else:
-            log = StateLog(state, encode, cbor2.loads, zlib.crc32)
+            log = StateLog(state, cbor2.dumps, cbor2.loads, zlib.crc32)
         if log.truncated_bytes:
             _log.warning(
                 "%s: %d bytes of an unfinished record of the state were cut off", self.name, log.truncated_bytes

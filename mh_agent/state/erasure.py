@@ -12,7 +12,6 @@ import cbor2
 from roamcast.mh_agent.state.file import StateFile
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.state import Unparked
-from roamcast.transport.wire.cbor import encode
 
 
 def erase_received(state: str | os.PathLike[str]) -> None:
@@ -29,6 +28,8 @@ def erase_received(state: str | os.PathLike[str]) -> None:
     """
     if not (path := Path(state)).exists():
         return
-    with closing(StateLog(StateFile(path), encode, cbor2.loads, zlib.crc32, f"the agent's state in {path}")) as log:
+    with closing(
+        StateLog(StateFile(path), cbor2.dumps, cbor2.loads, zlib.crc32, f"the agent's state in {path}")
+    ) as log:
         if parked := log.initial_image.parked:
             log.save(tuple(map(Unparked, parked)))

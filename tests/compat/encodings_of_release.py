@@ -17,7 +17,6 @@ from roamcast.middleware.mobile_host.key_table import rows_of
 from roamcast.middleware.mobile_host.lifetimes import Instant, Lifetime
 from roamcast.middleware.model.payloads import join
 from roamcast.middleware.model.rows import Kind
-from roamcast.transport.wire.cbor import encode
 from roamcast.transport.wire.properties import encode_properties
 from tests.compat.plain_values import plain
 
@@ -73,7 +72,7 @@ def agent_state() -> dict[str, Any]:
     """Return, for each fact, the bytes that it adds to a state file and the state that the file then holds."""
     assert {type(fact) for fact in FACTS} == {*state._FACTS, *optional.OPTIONAL_FACTS}
     path = Path("facts.state")
-    log = StateLog(StateFile(path), encode, cbor2.loads, zlib.crc32)
+    log = StateLog(StateFile(path), cbor2.dumps, cbor2.loads, zlib.crc32)
     image = state.AgentImage()
     steps = {}
     size = 0

@@ -15,7 +15,6 @@ from roamcast.mh_agent.state.file import StateFile
 from roamcast.mh_agent.state.log import StateLog
 from roamcast.middleware.mobile_host.fingerprints import row_from
 from roamcast.transport import codec
-from roamcast.transport.wire.cbor import encode
 from tests.compat.plain_values import plain, without_additions
 from tests.compat.releases import LATEST, V0_1, Release
 
@@ -55,7 +54,7 @@ def test_agent_state_is_read_after_each_fact(release: Release, tmp_path: Path) -
         content += bytes.fromhex(step["hex"])
         path.write_bytes(content)
         for form in ("as recorded", "compacted"):
-            with closing(StateLog(StateFile(path), encode, cbor2.loads, zlib.crc32)) as log:
+            with closing(StateLog(StateFile(path), cbor2.dumps, cbor2.loads, zlib.crc32)) as log:
                 assert without_additions(plain(log.initial_image), step["state"]) == step["state"], f"{fact}, {form}"
 
 

@@ -12,10 +12,10 @@ faster than the pure-Python `loads` of cbor2 5.9.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from struct import Struct
 from struct import error as StructError
-from typing import Any, Final
+from typing import Final
 
 from cbor2 import dumps
 
@@ -35,9 +35,6 @@ TRUNCATED: Final = (IndexError, StructError)
 _SHORTEST: Final = (24, 1 << 8, 1 << 16, 1 << 32)
 """The smallest argument that needs 1, 2, 4 and 8 additional bytes."""
 _SHORT_ARRAY_HEADS: Final = [bytes((ARRAY << 5 | count,)) for count in range(24)]
-_SMALL: Final = {number: dumps(number) for number in range(-24, 256)}
-"""Most values in a frame or a record are such numbers, and a call of `dumps` costs more than the rest of their work."""
-_ARRAYS: Final = frozenset((list, tuple))
 
 
 def key_order(key: str) -> tuple[int, bytes]:
@@ -51,18 +48,6 @@ def array_head(count: int) -> bytes:
         return _SHORT_ARRAY_HEADS[count]
     head = dumps(count)
     return bytes((head[0] | ARRAY << 5,)) + head[1:]
-
-
-def encode(plain: Sequence[Any]) -> bytes:
-    """Encode an array like `cbor2.dumps`, for code that runs in an application's thread.
-
-    cbor2 6 can swallow a KeyboardInterrupt while it encodes a list, so it gets only the other values.
-    """
-    parts = [
-        _SMALL[one] if type(one) is int and one in _SMALL else encode(one) if type(one) in _ARRAYS else dumps(one)
-        for one in plain
-    ]
-    return array_head(len(plain)) + b"".join(parts)
 
 
 class Reader:

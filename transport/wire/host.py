@@ -14,7 +14,7 @@ from roamcast.middleware.model.fragments import FRAGMENT_BYTES, Fragment
 from roamcast.middleware.model.rows import CONTROL_KINDS, VALUE_KINDS, Item, Kind
 from roamcast.transport import limits
 from roamcast.transport.limits import BODY_BYTES_MAX, INT64_MAX
-from roamcast.transport.wire.cbor import Reader, encode
+from roamcast.transport.wire.cbor import Reader
 from roamcast.transport.wire.properties import MessageLayout, plain_properties, read_properties
 from roamcast.transport.wire.schema import (
     COUNTER,
@@ -309,7 +309,6 @@ UP: Final[LinkSchema[frames.UpFrame]] = LinkSchema(
     Layout(96, frames.DataRun, NATURAL, NATURAL, POSITION, optional(NAME), _RUN_BODIES),
     Layout(97, frames.TopicRun, NATURAL, NATURAL, POSITION, _TOPIC, _RUN_STAMPED_BODIES),
     Layout(98, frames.RetainedAck, NATURAL, NATURAL),
-    encode=encode,
 )
 DOWN: Final[LinkSchema[frames.DownFrame]] = LinkSchema(
     limits.DOWN_FRAME_BYTES_MAX,

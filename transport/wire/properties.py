@@ -10,10 +10,12 @@ from collections.abc import Mapping
 from itertools import chain
 from typing import Any
 
+from cbor2 import dumps
+
 from roamcast.middleware.model import payloads
 from roamcast.middleware.model.reports import ASKING_HEADER, tag_of
 from roamcast.transport import limits
-from roamcast.transport.wire.cbor import NULL, Reader, encode
+from roamcast.transport.wire.cbor import NULL, Reader
 from roamcast.transport.wire.schema import NAME, NATURAL, Field, Layout, group, integer, optional
 
 MessageKey = tuple[str, int, int]
@@ -24,7 +26,7 @@ _KEY = optional(group(NAME, integer(0, limits.UINT32_MAX), NATURAL))
 
 def encode_properties(headers: Mapping[str, str], in_reply_to: MessageKey | None) -> bytes:
     """Return the encoding of valid properties; empty if there are none."""
-    return encode([list(chain.from_iterable(headers.items())), in_reply_to]) if headers or in_reply_to else b""
+    return dumps([list(chain.from_iterable(headers.items())), in_reply_to]) if headers or in_reply_to else b""
 
 
 def decode_properties(encoded: bytes) -> tuple[dict[str, str], MessageKey | None]:

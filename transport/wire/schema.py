@@ -183,17 +183,9 @@ class LinkSchema[F]:
 
     Args:
         version: this side's version, with which an unreadable handshake is compared.
-        encode: converts the plain form of a frame to bytes.
     """
 
-    def __init__(
-        self,
-        bytes_max: int,
-        *layouts: Layout[Any],
-        version: tuple[int, int] = PROTOCOL_VERSION,
-        encode: Callable[[list[Any]], bytes] = dumps,
-    ) -> None:
-        self._encode = encode
+    def __init__(self, bytes_max: int, *layouts: Layout[Any], version: tuple[int, int] = PROTOCOL_VERSION) -> None:
         self._version = version
         self.layouts = layouts
         self._bytes_max = bytes_max
@@ -207,7 +199,7 @@ class LinkSchema[F]:
 
     def encode(self, frame: F) -> bytes:
         """Return the encoded frame. Raises InvariantError if it exceeds the link's size limit."""
-        data = self._encode(self._by_frame[type(frame)].plain(frame))
+        data = dumps(self._by_frame[type(frame)].plain(frame))
         if len(data) > self._bytes_max:
             raise InvariantError(f"outgoing {type(frame).__name__} of {len(data)} bytes is too large")
         return data

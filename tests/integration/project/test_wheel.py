@@ -164,7 +164,7 @@ def test_declares_its_licence_and_dependencies(metadata, contents):
 def test_cbor2_stays_below_6_only_where_it_has_no_wheel(metadata, system):
     def allows_6(**platform: str) -> bool:
         return all(
-            "6.0.0" in each.specifier for each in base_requirements(metadata, **platform) if each.name == "cbor2"
+            "6.4.0" in each.specifier for each in base_requirements(metadata, **platform) if each.name == "cbor2"
         )
 
     assert allows_6(sys_platform="linux") and not allows_6(**system)

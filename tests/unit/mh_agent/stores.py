@@ -8,7 +8,6 @@ import zlib
 import cbor2
 
 from roamcast.mh_agent.state.log import StateLog
-from roamcast.transport.wire.cbor import encode
 
 
 class Store:
@@ -32,7 +31,7 @@ class Store:
     def image(self):
         copy = Store()
         copy.durable = self.durable
-        return StateLog(copy, encode, cbor2.loads, zlib.crc32).initial_image
+        return StateLog(copy, cbor2.dumps, cbor2.loads, zlib.crc32).initial_image
 
 
 class RepairableStore(Store):

@@ -14,7 +14,6 @@ from roamcast.middleware.mobile_host.state import Acked, NewIncarnation, Queued,
 from roamcast.middleware.model.host_frames import PROTOCOL_VERSION, Data, Hello, Msg, NoSession, Reset, TopicData
 from roamcast.middleware.model.rows import Item, Kind
 from roamcast.middleware.model.settings import SECOND
-from roamcast.transport.wire.cbor import encode
 from tests.unit.mh_agent.stores import GatedStore, RepairableStore, Store
 from tests.unit.mh_agent.token_sessions import NOON, START, deliver, grant
 
@@ -108,7 +107,7 @@ def test_a_withdrawn_message_leaves_no_timestamp_for_the_next(make_agent, statio
 
 def test_a_state_without_a_token_gets_one_and_keeps_its_outbox(make_agent, station):
     store = RepairableStore()
-    log = StateLog(store, encode, cbor2.loads, zlib.crc32)
+    log = StateLog(store, cbor2.dumps, cbor2.loads, zlib.crc32)
     log.save((NewIncarnation(9, 1, False), Welcomed(1, 3, 0, False, 0), Queued(1, "t", b"old", True, int(Kind.TOPIC))))
     log.save((Acked(3, 7),))
     log.close()
