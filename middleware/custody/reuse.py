@@ -84,7 +84,7 @@ class _Index:
         if (sender := (row.host, row.incarnation)) not in self.senders:
             self.senders[sender] = array("Q"), array("Q"), array("Q")
         firsts, lasts, entries = self.senders[sender]
-        firsts.append(max(0, row.number - row.count + 1))
+        firsts.append(max(0, numbers_of(row.number, row.count).start))
         lasts.append(row.number)
         entries.append(row.n)
 

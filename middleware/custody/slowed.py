@@ -18,7 +18,7 @@ from itertools import count
 
 from roamcast.middleware.model.effects import Channel
 from roamcast.middleware.model.host_frames import Data, Leave, Progress, TopicData, Wait
-from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS
+from roamcast.middleware.model.rows import SUBSCRIPTION_KINDS, numbers_of
 from roamcast.middleware.model.settings import MIB, MS, SECOND
 from roamcast.middleware.state.backpressure import CATCHING_UP
 from roamcast.middleware.state.quotas import DISK_ROOM, HELD, HOLD, Quotas
@@ -101,7 +101,7 @@ class SlowedSenders:
     def holds(self, session: HostSession, frame: Data | TopicData) -> bool:
         """Take over a message that must wait, or that follows one. Return False if the caller must handle it now."""
         station = self.station
-        queue, first = self._queue_of(session.channel), frame.number - frame.count + 1
+        queue, first = self._queue_of(session.channel), numbers_of(frame.number, frame.count).start
         if queue is None:
             is_next = first == station.registry.accepted(session.host_id) + 1
             if not is_next or (setting := self._cause_of_delay(session, frame)) is None:

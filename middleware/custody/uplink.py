@@ -69,6 +69,7 @@ from roamcast.middleware.model.rows import (
     Row,
     Vector,
     covers,
+    numbers_of,
     owner_of,
 )
 from roamcast.middleware.model.runs import expand
@@ -492,7 +493,7 @@ class Uplink:
             self.backpressure.hold(session)
             return False
         if frame.number != station.registry.accepted(session.host_id) + frame.count:
-            if (first := frame.number - frame.count + 1) < 1:
+            if (first := numbers_of(frame.number, frame.count).start) < 1:
                 station.refuse(channel, "bad-number", f"sequence number {first} is not positive")
             self._schedule_uack(session)  # a duplicate or a gap: acknowledge what is stored
             return False
