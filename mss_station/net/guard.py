@@ -91,6 +91,7 @@ from roamcast.mss_station.net.other_protocols import OtherProtocols
 from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.limits import UP_FRAME_BYTES_MAX
 from roamcast.transport.sockets.accepted import Accepted, SocketCounters, wire_bytes
+from roamcast.transport.sockets.context import has_input
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import HOSTS, HandshakeMonitor
 
@@ -132,7 +133,7 @@ ROUTINE: Final = (Reason.SILENT, Reason.SURPLUS, Reason.KEY)
 
 
 class PortGuard:
-    """The connections of one listening socket. Create it before the socket accepts any, and poll `monitor.socket`.
+    """The connections of one listening socket. Create it before the socket accepts any, and read its `monitor`.
 
     Args:
         domain: The socket's ZAP domain.
@@ -205,7 +206,7 @@ class PortGuard:
         """Admit connections again if libzmq has freed all those of `clear_out`. Return whether it has."""
         while self._cleared and not self._cleared[-1].is_open:
             self._cleared.pop()
-        self.is_cleared_out = bool(self._cleared or self._listener.poll(0))
+        self.is_cleared_out = bool(self._cleared or has_input(self._listener))
         return not self.is_cleared_out
 
     def received(self, channel: bytes, part: zmq.Frame) -> bool:
@@ -255,7 +256,7 @@ class PortGuard:
     def retire_ended_queues(self) -> None:
         """Forget the ended connections whose frames have all been read."""
         if self.ended_queues.by_channel:
-            for channel in self.ended_queues.retire(len(self._open), is_socket_empty=not self._listener.poll(0)):
+            for channel in self.ended_queues.retire(len(self._open), is_socket_empty=not has_input(self._listener)):
                 self._forget_output(channel)
 
     def _forget_output(self, channel: bytes) -> None:
@@ -277,7 +278,7 @@ class PortGuard:
         for connection in list(itertools.takewhile(lambda c: c.since + FIRST_FRAME_WAIT <= now, self._unidentified)):
             self._end(connection, Reason.SILENT)
         if self._lost:
-            wait = LAST_FRAMES_WHEN_BEHIND if self._listener.poll(0) else LAST_FRAMES
+            wait = LAST_FRAMES_WHEN_BEHIND if has_input(self._listener) else LAST_FRAMES
             for channel, _ in list(itertools.takewhile(lambda lost: lost[1] + wait <= now, self._lost.items())):
                 del self._lost[channel]
                 self._forget_output(channel)
@@ -338,7 +339,7 @@ class PortGuard:
             return
         if connection.backed_up is None or connection.backed_up[0] != connection.read:
             connection.is_stuck, connection.backed_up = False, (connection.read, self.ended_queues.messages)
-        if connection.backed_up[1] < self.ended_queues.rounds_ago(len(self._open)) or not self._listener.poll(0):
+        if connection.backed_up[1] < self.ended_queues.rounds_ago(len(self._open)) or not has_input(self._listener):
             connection.is_stuck = True
 
     def _is_unfinished(self, connection: Connection, unread: int) -> bool:

@@ -18,6 +18,7 @@ from roamcast.mss_station.net.growth_bound import GrowthBound
 from roamcast.mss_station.net.guard import PortGuard
 from roamcast.mss_station.net.guard_schedule import CHECK_INTERVAL, GuardSchedule
 from roamcast.mss_station.net.memory_budget import MemoryBudget
+from roamcast.mss_station.net.monitor_reader import MonitorReader
 from roamcast.mss_station.system.files import StationConfig
 from roamcast.mss_station.system.loop import EventLoop
 from roamcast.mss_station.system.memory import resident_meter
@@ -25,7 +26,7 @@ from roamcast.mss_station.system.metrics import Metrics
 from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.periodic import repeating
 from roamcast.transport.sockets.accepted import can_measure_connections
-from roamcast.transport.sockets.context import new_context
+from roamcast.transport.sockets.context import has_input, new_context
 from roamcast.transport.sockets.listener import Listener
 from roamcast.transport.sockets.station import (
     HOSTS,
@@ -80,7 +81,7 @@ class AdmissionPacer:
 
     def admit(self) -> None:
         """Admit one turn's share of the waiting hosts. Call this after reading `hosts`."""
-        count = ADMISSIONS_WHEN_BEHIND if self._hosts.poll(0) else ADMISSIONS
+        count = ADMISSIONS_WHEN_BEHIND if has_input(self._hosts) else ADMISSIONS
         self._allowed += count
         self._zap.admit(count)
 
@@ -153,7 +154,6 @@ def open_listeners(
         zap = stack.enter_context(
             closing(ZapResponder(context, authenticator.allow, authenticator.report, paced=HOSTS))
         )
-        loop.add_reader(zap.socket, zap.answer)
 
         def guard(domain: str, listener: Listener) -> Callable[[], None]:
             budget = MemoryBudget(registry.settings, authenticator.is_exempt) if domain == HOSTS else None
@@ -167,8 +167,13 @@ def open_listeners(
         )
         stack.callback(guards[STATIONS].close)
         handshakes = {domain: each.monitor for domain, each in guards.items()}
-        for monitor in handshakes.values():
-            loop.add_reader(monitor.socket, monitor.count)
+        monitors = MonitorReader(loop, list(guards.values()))
+
+        def answer_handshakes() -> None:
+            monitors.read()  # the guard must know a connection before it may send frames, even if the loop then stalls
+            zap.answer()
+
+        loop.add_reader(zap.socket, answer_handshakes)
         pacer = AdmissionPacer(zap, hosts)
         loop.after_poll(lambda: pacer.admit() if zap.waiting and not guards[HOSTS].is_full else None)
         loop.every_second(lambda: None if guards[HOSTS].is_full else pacer.top_up(loop.clock.now()))

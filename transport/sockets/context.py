@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 import zmq
 import zmq.backend
@@ -27,6 +27,8 @@ KEEPALIVE: Final = (
 )
 START_DESCRIPTORS: Final = 16
 """A context's threads take four descriptors on Linux, and six on macOS. The others are a margin for other threads."""
+_EVENTS: Final = int(zmq.EVENTS)
+_POLLIN: Final = int(zmq.POLLIN)
 
 
 def new_context(version: tuple[int, int, int] | None = None) -> zmq.Context[zmq.Socket[bytes]]:
@@ -55,6 +57,11 @@ def started_context() -> zmq.Context[zmq.Socket[bytes]]:
         context.term()
         raise
     return context
+
+
+def has_input(socket: zmq.Socket[bytes]) -> bool:
+    """Return whether a message can be read. This costs a fraction of `poll(0)` or of a `recv` that fails."""
+    return bool(cast(int, socket.get(_EVENTS)) & _POLLIN)
 
 
 def set_client(socket: zmq.Socket[bytes], keys: CurveKeys, server_key: str) -> None:

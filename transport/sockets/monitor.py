@@ -12,6 +12,7 @@ import zmq
 
 from roamcast.transport.descriptors import borrowed_socket, tcp_counts
 from roamcast.transport.forks import CloseOnFork
+from roamcast.transport.sockets.context import has_input
 
 UP: Final = "up"
 UNREACHABLE: Final = "unreachable"
@@ -50,11 +51,8 @@ class Monitor:
 
     def events(self) -> Iterator[tuple[int, int]]:
         """Yield (event, value) for each event since the last call."""
-        while True:
-            try:
-                head, _ = self.socket.recv_multipart(zmq.NOBLOCK)
-            except zmq.Again:
-                return
+        while has_input(self.socket):
+            head, _ = self.socket.recv(), self.socket.recv()  # the second part is the address
             yield struct.unpack("=HI", head)
 
     def close(self) -> None:

@@ -23,7 +23,7 @@ from roamcast.transport.identity.curve import CurveKeys
 from roamcast.transport.limits import CURVE_OVERHEAD_BYTES, PEER_FRAME_BYTES_MAX, UP_FRAME_BYTES_MAX
 from roamcast.transport.plain_text import printable
 from roamcast.transport.sockets.accept_queue import AcceptQueue
-from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE, set_client
+from roamcast.transport.sockets.context import HANDSHAKE_MS, KEEPALIVE, has_input, set_client
 from roamcast.transport.sockets.file_limit import FILES_MAX, raise_file_limit
 from roamcast.transport.sockets.listener import NOT_LOCAL, Listener, bind_candidates, new_listener
 from roamcast.transport.sockets.monitor import LinkMonitor, Monitor
@@ -216,6 +216,8 @@ class HandshakeMonitor(Monitor):
         self.accept_queue = AcceptQueue(BACKLOG)
         self._on_accepted = on_accepted
         self._on_ended = on_ended
+        self.counted = 0
+        """The events that have been read."""
         self.ended = 0
         """Includes those that libzmq dropped for an oversize frame; it does not report why a connection ended."""
         self.failed: dict[str, int] = {}
@@ -227,6 +229,7 @@ class HandshakeMonitor(Monitor):
         """Count the events since the last call. Return the number of failed handshakes among them."""
         failures = 0
         for event, value in itertools.islice(self.events(), HANDSHAKES_MAX):
+            self.counted += 1
             if event == zmq.EVENT_ACCEPTED:
                 self.accept_queue.accepted += 1
                 self._on_accepted(value)
@@ -246,7 +249,7 @@ class HandshakeMonitor(Monitor):
     def catch_up(self) -> None:
         """Count all events that have happened so far, but return even if new ones keep coming."""
         for _ in range(EVENTS_QUEUED_MAX // HANDSHAKES_MAX):
-            if not self.socket.poll(0):
+            if not has_input(self.socket):
                 return
             self.count()
 
