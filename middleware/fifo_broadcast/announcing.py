@@ -177,6 +177,14 @@ class ClaimsSender:
         reach = state.reach(now)
         return (*reach, *(slot for slot in want if slot not in reach))
 
+    def _is_level(self) -> bool:
+        """Return whether it is plain that no peer lags, as in most ticks of a quiet group without clusters."""
+        state = self._state
+        if state.place.far or state.accepted.beyond:
+            return False
+        claims, stored = state.accepted.claims, [origin.stored for origin in state.table.origins]
+        return all(claims[peer] == stored and state.view_exchange.agrees(peer) for peer in state.peers)
+
     def _lagging(self, now: int) -> list[int]:
         """Return the live peers that have not acknowledged everything stored here, or that have a different view."""
         state = self._state
@@ -216,7 +224,7 @@ class ClaimsSender:
             return tuple(i for i in state.peers if i not in state.place.far or i not in state.view_exchange.views)
         if state.place.far and now >= self.full_due and (in_doubt := self._far_and_uncopied()):
             return in_doubt
-        if now < state.progress + state.patience or now < self._overdue_at:
+        if now < state.progress + state.patience or self._is_level() or now < self._overdue_at:
             return ()
         want = tuple(self._lagging(now))
         if not want or now < self._poll_due(want):
@@ -244,7 +252,8 @@ class ClaimsSender:
         """Return when `tick` must be called next."""
         due = self._claims_due(is_polling=self._want_all)
         state = self._state
-        if state.progress + state.patience < due and self._overdue_at < due and (lagging := self._lagging(now)):
+        may_poll = state.progress + state.patience < due and not self._is_level()
+        if may_poll and self._overdue_at < due and (lagging := self._lagging(now)):
             return min(due, self._poll_due(lagging))
         return due
 

@@ -269,7 +269,7 @@ class Links:
 
     def next_deadline(self) -> int | None:
         """Return when `run_timers` must be called next; None without peers."""
-        return min((peer.due for peer in self._peers.values()), default=None)
+        return min([peer.due for peer in self._peers.values()]) if self._peers else None
 
     def is_unresponsive(self, slot: int) -> bool:
         """Return whether the linked connection to `slot` has stopped answering, so that the driver must reconnect."""
