@@ -94,8 +94,10 @@ def pending_entries(
     if not with_presence:
         entries = ((at, as_expired(one) if _is_report(one) else one) for at, one in entries)
     if after < boundary and station.queues.entries:
-        after = max(after, _skip_to(station, record, base))
-        stored = _from_backlog(station, record.host_id.number, base, subs, changes, after, wanted, with_presence)
+        spans = _spans(station, record.host_id.number, subs, changes)
+        if changes or any(_may_cover_head(station, base, span) for span in spans):
+            after = max(after, _skip_to(station, record, base))
+        stored = _from_backlog(station, spans, base, subs, changes, after, wanted, with_presence)
         entries = chain(stored, entries)
     if lost_bodies := station.lost_bodies:
         entries = (item for item in entries if (item[1].slot, item[1].n) not in lost_bodies)
@@ -175,9 +177,15 @@ def _read(station: StationState, span: _Span, after: int, wanted: int) -> Iterat
     return messages if upto is None else takewhile(lambda message: message.position <= upto, messages)
 
 
+def _may_cover_head(station: StationState, base: Vector, span: _Span) -> bool:
+    """Return whether `base` may cover the first entry of a span's queue. Otherwise `_skip_to` skips nothing of it."""
+    queue = station.queues.queues.get(span.audience)  # a wildcard has none of its own
+    return queue is None or queue.head.row.n <= entry(base, queue.head.row.slot)
+
+
 def _from_backlog(
     station: StationState,
-    host: int,
+    spans: Sequence[_Span],
     base: Vector,
     subs: Subs,
     changes: Sequence[Change],
@@ -186,7 +194,6 @@ def _from_backlog(
     with_presence: bool,
 ) -> Iterator[PendingEntry]:
     boundary = station.table.first_logged - 1
-    spans = _spans(station, host, subs, changes)
     readers = [_read(station, span, after, wanted if len(spans) == 1 else 0) for span in spans]
     ahead = deque(change for change in changes if change.position <= boundary)
     current = dict(subs)
@@ -340,10 +347,11 @@ def _stored_in_flight(station: StationState, record: Record, after: int, upto: i
     if not queues.entries or station.duplicates or station.lost_bodies or any(c.position > after for c in changes):
         return None
     base = base_of(station, record)
-    after = max(after, _skip_to(station, record, base))
     entries = size = 0
     oldest = upto + 1, 1
     for span in _spans(station, record.host_id.number, applied(dict(subs), changes), ()):
+        if _may_cover_head(station, base, span):
+            after = max(after, _skip_to(station, record, base))
         first = next(queues.read(span.audience, after, 1), None)
         if first is None or first.position > upto:
             continue
@@ -364,9 +372,8 @@ def backlog_size(station: StationState, record: Record) -> tuple[int, int]:
     entries, size = sum(one.item.count for one in record.spool), record.spool_bytes
     base = base_of(station, record)
     for span in _spans(station, record.host_id.number, *subscriptions(station, record)):
-        queue = queues.queues.get(span.audience)  # a wildcard has none of its own
         after = max(span.after, record.stream.acked_cursor)
-        if queue is None or queue.head.row.n <= entry(base, queue.head.row.slot):
+        if _may_cover_head(station, base, span):
             after = max(after, _skip_to(station, record, base))
         later_entries, later_size = queues.size_after(span.audience, after)
         beyond = (0, 0) if span.upto is None else queues.size_after(span.audience, max(after, span.upto))
