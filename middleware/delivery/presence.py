@@ -124,7 +124,7 @@ class Presence:
 
     def next_deadline(self) -> int | None:
         """Return the monotonic time at which `run_timers` must run, or None."""
-        if self.station.detached:
+        if self.station.detached and self.station.topics.presence:
             return self.station.now
         return self._heap[0][0] if self._heap else None
 

@@ -298,9 +298,10 @@ class StationCore:
         if self.joining_station is not None or station.view.handing_over or self.failover.redirects(frame):
             station.send_to_host(channel, Move(station.stations))
         elif isinstance(frame, Hello):
-            self._routine_view = None
             self.admission.hello(channel, host, frame)
             self._delivery.run_and_admit()
+            if channel not in station.channels:  # the attempt's timers may be due at once
+                self._routine_view = None
         elif isinstance(frame, Seen):
             self._routine_view = None
             self.uplink.seen(channel, host, frame)

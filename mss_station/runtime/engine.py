@@ -5,8 +5,9 @@ one. All its writes go into one transaction, and nothing that depends on them is
 commit or a read of the store fails, the core and the participants are rebuilt from the store. The tick's input was
 never acknowledged, so hosts and peers retransmit it.
 
-A *routine* tick has only frames for the core, such as messages, acknowledgements and pings, and no timer is due in it.
-It runs neither the core's timers nor the participants. After `open_tick`, a tick is not routine.
+A *routine* tick has only frames for the core, such as messages, acknowledgements, pings and a HELLO that is admitted at
+once, and no timer is due in it. It runs neither the core's timers nor the participants. After `open_tick`, a tick is
+not routine.
 
 Times are monotonic microseconds unless named `wall` (UTC microseconds).
 """
