@@ -155,9 +155,18 @@ for (const [limit, count, body] of [
 
 const LARGE = [0, 1, 2, 3].map((at) => many(at, 1, new Uint8Array(200_000)));
 
+/** Return a MSG with `count` packs of 128 empty messages, and then `singles` other messages. */
+function packs(count: number, singles: number): unknown[] {
+  const rest = [1, new Uint8Array(256), null, 0, 0, false, 128];
+  const items = Array.from({ length: count }, (_, at) => [1, [1, at + 1, "bob", 7, 128 * (at + 1), ...rest]]);
+  return [9, 0, count + singles, [...items.flat(), ...(many(count, singles)[3] as unknown[])]];
+}
+
 for (const [window, frames, end, isFull] of [
   ["is full of entries", [many(0, 512)], 512, true],
   ["has room for an entry", [many(0, 511)], 511, false],
+  ["has room, because the oldest pack counts as one message", [packs(4, 126)], 130, false],
+  ["is full of packs and entries", [packs(4, 127)], 131, true],
   ["is too small for the next message", LARGE, 5, true],
   ["is nearly full, while nothing else is waiting", LARGE, 4, false],
 ] as const) {

@@ -149,12 +149,18 @@ export class Acknowledgements {
     return taken;
   }
 
-  /** The window of a new session does not count the entries of an earlier one, except for a wildcard's pages. */
+  /**
+   * Return the messages and bytes that the station's window counts. The oldest pack counts as one message.
+   *
+   * The window of a new session does not count the entries of an earlier one, except for a wildcard's pages.
+   */
   private inWindow(): { entries: number; bytes: number } {
     const total = { entries: 0, bytes: 0 };
+    let uncounted = 0;
     for (const one of this.unparked.values()) {
       if (one.type !== "item" || (one.entry.epoch !== this.inbox.cursor.epoch && !one.entry.transfer)) continue;
-      total.entries++;
+      if (!total.entries) uncounted = one.entry.behind;
+      if (!total.entries || uncounted-- <= 0) total.entries++;
       total.bytes += countedSize(one.item);
     }
     return total;

@@ -59,8 +59,8 @@ internal class Acknowledgements(private val core: Core) {
         get() {
             val session = core.session ?: return false
             if (context.now < progressAt + BLOCKED_AFTER || returned.isNotEmpty()) return false
-            val sizes = sizesInWindow()
-            return isSaturated || (sizes.isNotEmpty() && session.isWindowFull(sizes.size, sizes.sum()))
+            val (entries, bytes) = inWindow()
+            return isSaturated || (entries > 0 && session.isWindowFull(entries, bytes))
         }
 
     /** Whether no new event may be delivered. The window is no bound, because each session grants a new one. */
@@ -74,8 +74,8 @@ internal class Acknowledgements(private val core: Core) {
         val session = core.session
         if (session == null || context.now < nextDeadline) return
         checkedAt = context.now
-        val sizes = sizesInWindow()
-        if (sizes.isNotEmpty() && session.isWindowTight(sizes.size, sizes.sum())) session.probe()
+        val (entries, bytes) = inWindow()
+        if (entries > 0 && session.isWindowTight(entries, bytes)) session.probe()
     }
 
     fun isFinishedThrough(number: Long): Boolean = (oldest?.number ?: NEVER) > number
@@ -132,10 +132,17 @@ internal class Acknowledgements(private val core: Core) {
         return Taken(delivery, isRedelivered)
     }
 
-    /** The window of a new session does not count the entries of an earlier one, except for a wildcard's pages. */
-    private fun sizesInWindow() = unparked.values.filterIsInstance<Delivery.OfItem>()
-        .filter { it.entry.epoch == inbox.cursor.epoch || it.entry.transfer != null }
-        .map { countedSize(it.item.body, it.item.properties).toLong() }
+    /**
+     * Returns the messages and bytes that the station's window counts. The oldest pack counts as one message.
+     *
+     * The window of a new session does not count the entries of an earlier one, except for a wildcard's pages.
+     */
+    private fun inWindow(): Pair<Int, Long> {
+        val items = unparked.values.filterIsInstance<Delivery.OfItem>()
+            .filter { it.entry.epoch == inbox.cursor.epoch || it.entry.transfer != null }
+        val uncounted = items.firstOrNull()?.let { minOf(it.entry.behind, items.size - 1) } ?: 0
+        return items.size - uncounted to items.sumOf { countedSize(it.item.body, it.item.properties).toLong() }
+    }
 
     /** A live message is delivered at most once, so it is due only if no reader has passed it on. */
     private fun isDue(taken: Taken) = with(taken) {

@@ -12,6 +12,7 @@ import roamcast.wire.latin1
 import kotlin.test.Test
 import kotlin.test.assertEquals
 import kotlin.test.assertFailsWith
+import kotlin.test.assertFalse
 import kotlin.test.assertNotNull
 import kotlin.test.assertNotSame
 import kotlin.test.assertTrue
@@ -64,6 +65,20 @@ class PacksTest {
         acknowledge(take())
         assertEquals(0, device.flush().filterIsInstance<Ack>().single().cursor)
         assertEquals(0 to false, inbox.unacknowledgedMessages to hasOpenPack)
+    }
+
+    @Test
+    fun `the oldest pack counts as one message of the window, so holding it is no stop of the delivery`() {
+        val acknowledgements = device.core.acknowledgements
+        fun isBlockedAfter(item: Item): Boolean {
+            device.deliver(item)
+            take()
+            device.core.setClocks(Clocks(device.core.context.now + 31 * SECOND, device.wall))
+            return acknowledgements.isBlocked
+        }
+        assertFalse(isBlockedAfter(pack(1, *Array(128) { "m" })))
+        assertFalse(isBlockedAfter(pack(2, *Array(98) { "m" }).copy(number = 298)))
+        assertTrue(isBlockedAfter(mailItem(299)))
     }
 
     @Test
