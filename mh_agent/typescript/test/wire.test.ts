@@ -34,6 +34,19 @@ test("a vector has at most one counter for each slot", () => {
   assert.throws(() => unsubscribed(1025), /too many slots/);
 });
 
+test("integers are encoded at the limit of each width, without a typed array for each", (t) => {
+  const numbers = [0, 23, 24, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, 2 ** 53 - 1, -1, -25, -(2 ** 53 - 1)];
+  const construct = t.mock.fn(Reflect.construct);
+  const counted = t.mock.property(
+    globalThis,
+    "Uint8Array",
+    new Proxy<Uint8ArrayConstructor>(Uint8Array, { construct }),
+  );
+  const bytes = encode(numbers);
+  counted.mock.restore();
+  assert.deepEqual([decode(bytes), construct.mock.callCount()], [numbers, 1]);
+});
+
 test("CBOR outside the subset is refused", () => {
   const nested = `${"81".repeat(10_000)}00`;
   for (const hex of [

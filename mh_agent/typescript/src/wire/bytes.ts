@@ -6,7 +6,7 @@ import CRC32 from "crc-32";
 
 export const EMPTY: Uint8Array = new Uint8Array(0);
 
-export function concat(parts: readonly Uint8Array[]): Uint8Array {
+export function concat(parts: readonly ArrayLike<number>[]): Uint8Array {
   const whole = new Uint8Array(parts.reduce((size, part) => size + part.length, 0));
   let at = 0;
   for (const part of parts) {

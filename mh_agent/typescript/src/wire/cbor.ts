@@ -20,12 +20,12 @@ export class Uint64 {
 }
 
 export function encode(value: unknown): Uint8Array {
-  const parts: Uint8Array[] = [];
+  const parts: ArrayLike<number>[] = [];
   write(value, parts);
   return concat(parts);
 }
 
-function write(value: unknown, parts: Uint8Array[]): void {
+function write(value: unknown, parts: ArrayLike<number>[]): void {
   if (typeof value === "number" && Number.isInteger(value)) {
     parts.push(value < 0 ? head(NEGATIVE, -1 - value) : head(UNSIGNED, value));
   } else if (typeof value === "string") {
@@ -50,10 +50,13 @@ function write(value: unknown, parts: Uint8Array[]): void {
   }
 }
 
-function head(major: number, argument: number): Uint8Array {
-  if (argument < 24) return Uint8Array.of((major << 5) | argument);
+/** A plain array costs much less to create than a typed one, and every flush encodes all cells of the state. */
+function head(major: number, argument: number): number[] {
+  if (argument < 24) return [(major << 5) | argument];
   const width = argument < 2 ** 8 ? 0 : argument < 2 ** 16 ? 1 : argument < 2 ** 32 ? 2 : 3;
-  return Uint8Array.of((major << 5) | (24 + width), ...bigEndian(argument, 1 << width));
+  const bytes = [(major << 5) | (24 + width)];
+  for (let shift = (8 << width) - 8; shift >= 0; shift -= 8) bytes.push(Math.floor(argument / 2 ** shift) % 256);
+  return bytes;
 }
 
 /** Decode exactly one value. Byte strings are copied. Throws DecodeError. */
