@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { createHook } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, promises, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -68,6 +69,18 @@ test("the file does not grow with its history", async () => {
   await store.close();
   assert.ok(statSync(path).size < 2_000_000);
   assert.deepEqual(await namesIn(path), ["40"]);
+});
+
+test("a commit hands only its sync to the thread pool", async (t) => {
+  const store = await FileStore.open(`${folder}/requests`);
+  t.after(() => store.close());
+  await store.load();
+  await store.commit(new Map([["a", filled(3, 1)]]));
+  let requests = 0;
+  const hook = createHook({ init: (_, type) => type.startsWith("FSREQ") && requests++ }).enable();
+  for (let n = 0; n < 5; n++) await store.commit(new Map([["a", filled(3, n)]]));
+  hook.disable();
+  assert.equal(requests, 5);
 });
 
 for (const [write, size] of Object.entries({ "an append": 1, "a compaction": 1_100_000 })) {

@@ -6,9 +6,12 @@
  *
  * Once a block is synced, an empty one is written after it, which the next commit overwrites. Damage to the last
  * commit is thereby told from an incomplete write.
+ *
+ * Only a commit's sync goes to the thread pool. Its other steps use the kernel's caches, and cost less than a hand-over.
  */
 
-import { type FileHandle, open, readFile, realpath, rename, stat } from "node:fs/promises";
+import { statSync, writeSync } from "node:fs";
+import { type FileHandle, open, readFile, realpath, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Store } from "../agent/platform.js";
 import { type Changes, damaged, type Records } from "../core/state.js";
@@ -55,15 +58,19 @@ export class FileStore implements Store {
     if (!this.file || this.size > 2 * this.snapshotSize + SLACK_BYTES) return this.rewrite();
     const block = blockOf(changes);
     try {
-      await writeAt(this.file, block, this.size);
+      writeAt(this.file, block, this.size);
       await this.file.datasync();
-      await this.checkInPlace();
+      this.checkInPlace();
     } catch (error) {
       await this.file.truncate(this.size).catch(() => {}); // so that the next run does not send what has failed here
       throw error;
     }
     this.size += block.length;
-    await writeAt(this.file, SEAL, this.size).catch(() => {}); // the commit is durable without it
+    try {
+      writeAt(this.file, SEAL, this.size);
+    } catch {
+      // The commit is durable without it.
+    }
   }
 
   async close(): Promise<void> {
@@ -77,9 +84,9 @@ export class FileStore implements Store {
   private async rewrite(): Promise<void> {
     const snapshot = concat([MAGIC, blockOf(this.records)]);
     const temporary = `${this.path}.new`;
-    await this.checkInPlace();
+    this.checkInPlace();
     await synced(temporary, "w", (file) => file.writeFile(snapshot));
-    await this.checkInPlace(); // the sync may have taken long
+    this.checkInPlace(); // the sync may have taken long
     await this.file?.close();
     this.file = null;
     await rename(temporary, this.path);
@@ -90,18 +97,15 @@ export class FileStore implements Store {
   }
 
   /** Writes to a deleted file succeed and are lost, and its name may belong to another agent's state by now. */
-  private async checkInPlace(): Promise<void> {
+  private checkInPlace(): void {
     if (!this.file) return;
-    const named = await stat(this.path, { bigint: true }).catch((error) =>
-      hasCode(error, "ENOENT") ? null : Promise.reject(error),
-    );
+    const named = statSync(this.path, { bigint: true, throwIfNoEntry: false });
     if (named?.ino !== this.inode) throw new Error(`${this.path} was deleted or moved while in use`);
   }
 }
 
-async function writeAt(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length;)
-    at += (await file.write(bytes, at, bytes.length - at, position + at)).bytesWritten;
+function writeAt(file: FileHandle, bytes: Uint8Array, position: number): void {
+  for (let at = 0; at < bytes.length;) at += writeSync(file.fd, bytes, at, bytes.length - at, position + at);
 }
 
 async function synced(path: string, flags: string, work: (file: FileHandle) => Promise<void>): Promise<void> {
