@@ -189,6 +189,21 @@ for (const [window, frames, end, isFull] of [
   });
 }
 
+test("a waiting reader gets a message after one write, which has the token and the mark", async (t) => {
+  const { agent, store, socket } = await attached(t);
+  const commit = t.mock.method(store, "commit");
+  const next = agent.receive();
+  await settle();
+  await socket.say(mail("one"));
+  const event = await next;
+  assert.deepEqual(
+    commit.mock.calls.map(({ arguments: [changes] }) => ["token", "given"].filter((name) => changes?.has(name))),
+    [["token", "given"]],
+  );
+  await event.ack();
+  assert.equal(commit.mock.callCount(), 2);
+});
+
 test("a drain yields without waiting, and is complete only when its parked event is acknowledged too", async (t) => {
   const { agent, socket } = await attached(t);
   const [drain, events] = [agent.drain(), [] as AgentEvent[]];

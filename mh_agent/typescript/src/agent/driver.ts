@@ -173,8 +173,9 @@ export class Driver {
 
   private connect({ connection, station }: Effect & { type: "connect" }): void {
     const pass = (action: (core: Core) => void) => {
+      // This precedes the flush, so that a waiting reader's marks share the write of the frame that it reads.
+      void Promise.resolve().then(() => this.changes.emit());
       this.input(action);
-      void this.flushing?.then(() => this.changes.emit());
     };
     this.links.connect(connection, station, {
       accepted: () => pass((core) => core.attachment.accepted(connection)),
