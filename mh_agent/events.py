@@ -19,9 +19,6 @@ from roamcast.middleware.model.rows import PRESENCE_KINDS, PRESENCE_PREFIX, Kind
 from roamcast.middleware.model.settings import SECOND
 from roamcast.transport.wire.properties import MessageKey, decode_properties
 
-if TYPE_CHECKING:
-    from roamcast.mh_agent.delivery.acknowledgements import Ticket
-
 _MAIL = Kind.MAIL  # a direct message, not station mail
 SubscriptionState = Literal["subscribed", "unsubscribed", "refused", "ended"]
 """The values of `Subscription.state`."""
@@ -301,18 +298,20 @@ def event_of(
     return message if is_bare(body) else _unpacked(message)
 
 
-def messages_of(run: Run, acknowledge: Callable[[Any], None], tickets: Sequence[Ticket]) -> list[Message]:
-    """Return what `event_of` would for each message of a run, with its ticket's flag `redelivered`."""
+def messages_of(
+    run: Run, acknowledge: Callable[[Any], None], tokens: Sequence[object], redelivered: int
+) -> list[Message]:
+    """Return what `event_of` would for each message of a run, and flag the first `redelivered` of them."""
     first = run.first
     sender, incarnation32, number, own, hlc = first.sender, first.incarnation32, first.number, first.own, first.hlc
     (slot, n), mail, topic = first.id, first.kind is _MAIL, first.topic or None
     time, expires_at = first.time / SECOND or None, first.expires / SECOND or None
     messages = []
-    for step, ticket in enumerate(tickets):
+    for step, body in enumerate(run.bodies):
         id, stamp, key = (slot, n - step * ID_STEP), (hlc and hlc + step, slot), (sender, incarnation32, number + step)
-        message = Message(acknowledge, ticket, sender, ticket.body, own, mail, id, topic, False, stamp, key)
-        message.time, message.expires_at, message.redelivered = time, expires_at, ticket.redelivered
-        messages.append(message if is_bare(ticket.body) else _unpacked(message))
+        message = Message(acknowledge, tokens[step], sender, body, own, mail, id, topic, False, stamp, key)
+        message.time, message.expires_at, message.redelivered = time, expires_at, step < redelivered
+        messages.append(message if is_bare(body) else _unpacked(message))
     return messages
 
 

@@ -101,10 +101,8 @@ class Receiver:
             if type(delivery) is do.LiveDelivered:
                 events.append(event_of(delivery))
             elif type(delivery) is do.Run:
-                tickets = acks.deliver_run(
-                    delivery, request, core.redelivery.check(delivery.first, len(delivery.bodies))
-                )
-                events += messages_of(delivery, on_ack, tickets)
+                known = core.redelivery.check(delivery.first, len(delivery.bodies))
+                events += messages_of(delivery, on_ack, acks.deliver_run(delivery, request, known), known)
             else:
                 redelivered = bool(core.redelivery.check(delivery))
                 events.append(event := event_of(delivery, on_ack, acks.deliver(delivery, request, redelivered)))

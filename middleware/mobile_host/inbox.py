@@ -280,6 +280,11 @@ class Inbox:
         return len(self._queue) + self.pages.unacknowledged
 
     @property
+    def in_window(self) -> int:
+        """The number of messages that the station's window counts. It counts the oldest entry as one."""
+        return self.unacknowledged_entries + self._queued_packed - (self._queue[0].count - 1 if self._queue else 0)
+
+    @property
     def unacknowledged_bytes(self) -> int:
         """The size of the session's entries after the cursor. This takes time in proportion to their number."""
         return sum(entry.size for entry in self._queue)

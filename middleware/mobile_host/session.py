@@ -651,9 +651,7 @@ class Session:
         inbox = self.inbox
         has_more = self.backlog_end is not None and self.backlog_end > inbox.position
         awaits_report = inbox.pages.is_awaited and inbox.pages.is_report_due
-        return self.is_open and (
-            inbox.unacknowledged >= self.window or awaits_report or (has_more and self.is_window_tight)
-        )
+        return self.is_open and (inbox.in_window >= self.window or awaits_report or (has_more and self.is_window_tight))
 
     @property
     def is_handling_first_messages(self) -> bool:

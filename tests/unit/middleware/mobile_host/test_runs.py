@@ -14,7 +14,7 @@ from roamcast.middleware.mobile_host.effects import Run
 from roamcast.middleware.model import packs, payloads
 from roamcast.middleware.model.rows import Item, Kind, entry
 from roamcast.transport.wire.properties import encode_properties
-from tests.unit.middleware.mobile_host.rig import Rig
+from tests.unit.middleware.mobile_host.rig import Rig, item
 
 REQUEST = Request(None, None, None, 0)
 
@@ -43,9 +43,12 @@ def read(core, count, at_once):
     acks, taken = Acknowledgements(), []
     while len(taken) < count and (delivery := core.take(count - len(taken) if at_once else 1)) is not None:
         if isinstance(delivery, Run):
-            tickets = acks.deliver_run(delivery, REQUEST, core.redelivery.check(delivery.first, len(delivery.bodies)))
+            known = core.redelivery.check(delivery.first, len(delivery.bodies))
+            tickets = acks.deliver_run(delivery, REQUEST, known)
+            messages = messages_of(delivery, print, tickets, known)
             assert [ticket.content for ticket in tickets] == list(delivery)
-            taken += zip(delivery, map(public, messages_of(delivery, print, tickets)), strict=True)
+            assert [ticket.redelivered for ticket in tickets] == [message.redelivered for message in messages]
+            taken += zip(delivery, map(public, messages), strict=True)
         else:
             taken.append(
                 (delivery, public(event_of(delivery)) | {"redelivered": bool(core.redelivery.check(delivery))})
@@ -86,3 +89,14 @@ def test_a_pack_leaves_the_core_in_one_step():
     rig.attach()
     rig.msg(0, 1, (1, Item(1, 1, "bob", 7, 3, Kind.MAIL, packs.pack([b"a", b"b", b"c"]), count=3)))
     assert [(one.number, one.body) for one in rig.core.take(100)] == [(1, b"a"), (2, b"b"), (3, b"c")]
+
+
+@pytest.mark.parametrize(("singles", "is_full"), [(126, False), (127, True)])
+def test_the_oldest_pack_counts_as_one_message_in_the_window(singles, is_full):
+    rig = Rig()
+    rig.attach(window=512)
+    entries = [Item(1, n, "bob", 7, 128 * n, Kind.MAIL, packs.pack([b""] * 128), count=128) for n in range(1, 5)]
+    entries += [item(1, 5 + step, number=1 + step) for step in range(singles)]
+    rig.msg(0, len(entries), *enumerate(entries, 1))
+    assert len(rig.take_all()) == 512 + singles
+    assert rig.core.session.is_window_full == is_full
