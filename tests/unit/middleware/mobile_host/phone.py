@@ -20,9 +20,8 @@ MINUTE = 60 * SECOND
 
 class Phone(Rig):
     def __init__(self, grants=True):
-        self.boot = "first"
         self.wall_minus_now = DEVICE - 1_000_000_000
-        super().__init__(grants=grants)
+        super().__init__(grants=grants, boot="first")
         self.tick(AgentCore.start)
 
     @property
