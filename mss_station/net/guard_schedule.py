@@ -69,6 +69,8 @@ class GuardSchedule:
         self._lowest = min(self._lowest, resident)
         if resident >= self._lowest + GROWTH_BYTES:
             self._lowest = resident
+            for guard in self._guards:
+                guard.monitor.catch_up()  # the newest connections may be the cause
             self._unmeasured = max(1, *map(len, self._guards))
 
     def enforce_during_stall(self) -> None:

@@ -173,10 +173,14 @@ def open_listeners(
             monitors.read()  # the guard must know a connection before it may send frames, even if the loop then stalls
             zap.answer()
 
+        def may_admit() -> bool:
+            monitors.read()  # admission counts the open connections
+            return not guards[HOSTS].is_full
+
         loop.add_reader(zap.socket, answer_handshakes)
         pacer = AdmissionPacer(zap, hosts)
-        loop.after_poll(lambda: pacer.admit() if zap.waiting and not guards[HOSTS].is_full else None)
-        loop.every_second(lambda: None if guards[HOSTS].is_full else pacer.top_up(loop.clock.now()))
+        loop.after_poll(lambda: pacer.admit() if zap.waiting and may_admit() else None)
+        loop.every_second(lambda: pacer.top_up(loop.clock.now()) if may_admit() else None)
         loop.add_deadline(lambda: 0 if zap.waiting else None)
         resident = stack.enter_context(resident_meter())
         if not is_measured:

@@ -2,7 +2,8 @@
 
 A connection has three events: its acceptance, the outcome of its handshake, and its end. Waking the loop for them would
 cost a tenth of the CPU time of a host's short visit. They therefore wait for a poll that ends for another reason,
-except when there may be none soon, and in a flood, because libzmq's I/O thread blocks on a full queue of events.
+except when there may be none soon, and in a flood, because libzmq's I/O thread blocks on a full queue of events. The
+start of a flood can still block that thread until the next reading.
 
 A guard reads the events itself before it identifies or measures a connection. Times are monotonic microseconds.
 """

@@ -7,7 +7,11 @@ from roamcast.mss_station.net.guard_schedule import CHECK_INTERVAL, GROWTH_BYTES
 
 class Guard:
     def __init__(self) -> None:
-        self.connections = self.sweeps = 0
+        self.connections = self.unread = self.sweeps = 0
+        self.monitor = self
+
+    def catch_up(self) -> None:
+        self.connections, self.unread = self.connections + self.unread, 0
 
     def __len__(self) -> int:
         return self.connections
@@ -42,7 +46,7 @@ def test_the_loop_wakes_for_a_check_only_while_there_are_connections() -> None:
 
 def test_many_connections_are_measured_over_several_polls() -> None:
     guard, resident = Guard(), 0
-    guard.connections = 2 * SWEEP_CONNECTIONS + 1
+    guard.connections, guard.unread = 2 * SWEEP_CONNECTIONS, 1
     schedule = GuardSchedule([guard], lambda: 0, lambda: resident)
     resident = GROWTH_BYTES
     progress = []
