@@ -116,7 +116,7 @@ KILLS = (
     Kill("disk:SpoolAdd", "upgrade", 1, "order", REPLAYS),
     Kill("disk:PutHost", "mixed", 1, "state lost", {**STATION_CRASHES, "late_hosts": 3}),
     Kill("late:PlaceRow", "mixed", 1, "false rollback", {**NO_FAMILY, "crashes_count": 10}),
-    Kill("split:PutRecord", "upgrade", 46, "lost", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
+    Kill("split:PutRecord", "upgrade", 18, "order", {**TOKENLESS, "crash_per_effect": 0.05, "wipes_count": 4}),
     # An agent saves its incarnation, outbox, session and acknowledgements before the frames that depend on them.
     Kill("agent-disk:Queued", "mixed", 5, "state lost", NO_FAMILY),
     Kill("agent-late:Queued", "mixed", 19, "order", NO_FAMILY),
