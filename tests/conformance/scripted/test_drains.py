@@ -42,16 +42,19 @@ def test_a_message_behind_those_of_welcome_belongs_to_the_drain_and_is_confirmed
     session.deliver(mail(2, "second"))
     answered = 1
 
-    def is_confirmed() -> bool:
+    def has_ended() -> bool:
+        """Answer each PING. A slow agent may ask for the backlog's end again, and for the confirmation after that."""
         nonlocal answered
-        pings = session.received(frames.Ping)
-        assert drain not in script.host.answers, "the drain ends only once a PING with its last cursor is answered"
-        if len(pings) > answered:
+        if drain in script.host.answers:
+            return True
+        if len(session.received(frames.Ping)) > answered:
             answered += 1
             pong(session, end=1)
-        return pings[answered - 1].cursor == 1
+        return False
 
-    script.wait(is_confirmed, "a PING that acknowledges both messages")
+    script.wait(has_ended, "the end of the drain")
+    last_answered = session.received(frames.Ping)[answered - 1]
+    assert last_answered.cursor == 1, "the drain ends only once a PING with its last cursor is answered"
     assert script.host.answer(drain)["complete"]
     assert script.host.bodies_through("second") == ["first", "second"]
 
