@@ -12,9 +12,9 @@ from tests.support.loopback import HOST
 from tests.support.waiting import until
 
 QUIET_S = 0.1
-OPENING_QUIET_S = 1.0
-"""The same for a connection's first flight. A Python agent closes the connection that its tunnel replaces only after it
-has imported asyncio. An answer on that connection would be counted, although nothing waits for it."""
+REPLACING_S = 1.0
+"""The same for the first flight of a direct Python agent. It closes the connection that its tunnel replaces only after
+it has imported asyncio. An answer on that connection would be counted, although nothing waits for it."""
 
 
 class FlightCounter(socketserver.ThreadingTCPServer):
@@ -26,13 +26,13 @@ class FlightCounter(socketserver.ThreadingTCPServer):
 
     daemon_threads = True
 
-    def __init__(self, target_port: int) -> None:
+    def __init__(self, target_port: int, opening_quiet_s: float) -> None:
         super().__init__((HOST, 0), socketserver.BaseRequestHandler)
         self.address = f"{HOST}:{self.server_address[1]}"
         self.round_trips = 0
         """The sum of all connections. One that ends within its first flight has had no answer, and does not count."""
         self._open: set[socket.socket] = set()
-        self._target = (HOST, target_port)
+        self._target, self._opening_quiet_s = (HOST, target_port), opening_quiet_s
         threading.Thread(target=self.serve_forever, args=(QUIET_S,), daemon=True).start()
 
     def finish_request(self, client: socket.socket | tuple[bytes, socket.socket], _: object) -> None:
@@ -40,7 +40,7 @@ class FlightCounter(socketserver.ThreadingTCPServer):
         self._open.add(client)
         with suppress(OSError):
             select.select([client], [], [])
-            up, is_open = _flight(client, OPENING_QUIET_S)
+            up, is_open = _flight(client, self._opening_quiet_s)
             if is_open:
                 self.round_trips += 1
                 with socket.create_connection(self._target) as server:

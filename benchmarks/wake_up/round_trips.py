@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from benchmarks.rig.child import ChildFailed
 from benchmarks.rig.commands import tls_relay
-from benchmarks.wake_up.flights import FlightCounter
+from benchmarks.wake_up.flights import QUIET_S, REPLACING_S, FlightCounter
 from roamcast.mss_station.admin.credentials import relays_text, with_routes
 from roamcast.mss_station.testing import LocalGroup
 from tests.conformance.agents import ADAPTERS, in_jvm
@@ -29,7 +29,7 @@ from tests.support.waiting import TIMEOUT_S
 from tests.typescript import built
 
 MESSAGES = 3
-ATTEMPTS = 5
+ATTEMPTS = 10
 """A busy machine can only raise a count, so one above its target is taken again."""
 JAVA_GROUPS = "x25519,secp384r1,secp256r1"
 """Java then offers keys for the first two. Where OpenSSL's configuration prefers P-384, the relay would otherwise ask
@@ -121,7 +121,9 @@ def _route(group: LocalGroup, case: Case) -> Iterator[tuple[FlightCounter, str]]
         target = (
             stack.enter_context(tls_relay(group.directory, station.directory)) if case.is_relayed else station.hosts
         )
-        counter = stack.enter_context(closing(FlightCounter(int(target.rpartition(":")[2]))))
+        # A longer wait than necessary would make a JVM that starts slowly dial a second connection.
+        opening_quiet_s = REPLACING_S if case == Case("Python", is_relayed=False) else QUIET_S
+        counter = stack.enter_context(closing(FlightCounter(int(target.rpartition(":")[2]), opening_quiet_s)))
         if case.is_relayed:
             yield counter, relays_text([f"wss://{counter.address}"]) + credential
         else:
