@@ -7,10 +7,10 @@ from collections.abc import Mapping
 BUDGETS: dict[str, dict[str, float]] = {
     "station: a lone message": {"calls": 1094, "statements": 8, "syncs": 1},
     "sender: a lone message": {"calls": 445, "syncs": 1},
-    "receiver: a lone message": {"calls": 709, "syncs": 1},
+    "receiver: a lone message": {"calls": 583, "syncs": 1},
     "station: a batch of 20": {"calls": 1169, "statements": 8, "syncs": 1},
-    "sender: a batch of 20": {"calls": 952, "syncs": 1},
-    "receiver: a batch of 20": {"calls": 1170, "syncs": 1},
+    "sender: a batch of 20": {"calls": 665, "syncs": 1},
+    "receiver: a batch of 20": {"calls": 820, "syncs": 1},
     "three stations: a message, at its origin": {"calls": 1966, "statements": 16, "syncs": 2},
     "three stations: a message, at a peer with its recipient": {"calls": 962, "statements": 8, "syncs": 1},
     "three stations: a message, at the other peer": {"calls": 841, "statements": 8, "syncs": 1},
