@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from benchmarks.rig.child import ChildFailed
 from benchmarks.rig.commands import tls_relay
-from benchmarks.wake_up.flights import QUIET_S, REPLACING_S, FlightCounter
+from benchmarks.wake_up.flights import FlightCounter
 from roamcast.mss_station.admin.credentials import relays_text, with_routes
 from roamcast.mss_station.testing import LocalGroup
 from tests.conformance.agents import ADAPTERS, in_jvm
@@ -92,6 +92,7 @@ def count(workdir: Path, case: Case) -> dict[str, Count]:
 
         for attempt in range(ATTEMPTS + 1):
             host = Host(launcher, folder / "state")
+            counter.pids = [host.pid, *(station.process.pid for station in group.stations if station.process)]
             try:
                 if not attempt:  # the first session of a host is not a wake-up
                     host.call("open", credential=credential, acknowledge="drain")
@@ -121,9 +122,7 @@ def _route(group: LocalGroup, case: Case) -> Iterator[tuple[FlightCounter, str]]
         target = (
             stack.enter_context(tls_relay(group.directory, station.directory)) if case.is_relayed else station.hosts
         )
-        # A longer wait than necessary would make a JVM that starts slowly dial a second connection.
-        opening_quiet_s = REPLACING_S if case == Case("Python", is_relayed=False) else QUIET_S
-        counter = stack.enter_context(closing(FlightCounter(int(target.rpartition(":")[2]), opening_quiet_s)))
+        counter = stack.enter_context(closing(FlightCounter(int(target.rpartition(":")[2]))))
         if case.is_relayed:
             yield counter, relays_text([f"wss://{counter.address}"]) + credential
         else:

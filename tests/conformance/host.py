@@ -160,6 +160,12 @@ class Host:
     def kill(self) -> None:
         self._adapter.kill()
 
+    @property
+    def pid(self) -> int:
+        """The id of an adapter that is a process."""
+        assert isinstance(self._adapter, Process)
+        return self._adapter.pid
+
     def freeze(self, seconds: float) -> None:
         """Stop the adapter for this long. Skip the test if the adapter is not a process."""
         if not isinstance(self._adapter, Process):

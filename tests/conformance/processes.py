@@ -65,6 +65,7 @@ class Process:
         self, child: subprocess.Popen[bytes] | Forked, commands: IO[str], lines: IO[str], on_line: Callable[[str], None]
     ) -> None:
         self._child, self._commands, self._lines = child, commands, lines
+        self.pid = child.pid
         self._reader = threading.Thread(target=self._read, args=[on_line], daemon=True)
         self._reader.start()
 
